@@ -536,6 +536,15 @@ def _gateway(plan: Plan, member: Organisation | Guest) -> str:
     return str((plan.consortium.operator_of(member) if isinstance(member, Guest) else member).peers[0])
 
 
+def _log_of(now: networks.NetworkStatus, name: str) -> str:
+    """Return the file with a process's log, or the command that prints a container's."""
+    from fabric_fl.network.site.programs import is_service_program
+
+    if now.plan.runtime == "docker" and not is_service_program(name):
+        return Home(now.home).command("network", "logs", name).strip("`")
+    return shown(now.home / "logs" / f"{name}.log")
+
+
 def _print_status(now: networks.NetworkStatus) -> None:
     """Print tables of the network's processes and organisations, and the problems of jobs that ended early."""
     rows = [("PROCESS", "STATE", "PID", "UP", "LOG")]
@@ -545,7 +554,7 @@ def _print_status(now: networks.NetworkStatus) -> None:
             process.state,
             str(process.pid or "-"),
             f"{process.uptime_s} s",
-            shown(now.home / "logs" / f"{process.name}.log"),
+            _log_of(now, process.name),
         )
         for process in now.processes
     ]

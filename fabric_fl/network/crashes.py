@@ -6,11 +6,12 @@ import datetime
 import os
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from fabric_fl.network.directory import Home
+from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.program import ProcessStatus
 
 CRASHES = 3
@@ -21,6 +22,11 @@ _PERIOD = datetime.timedelta(minutes=5)
 _TAIL_BYTES = 2**16
 _EXIT = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d+ \w+ exited: (\S+) .*not expected\)$", re.MULTILINE)
 _FORGOTTEN_LOG = "Was the raft log corrupted, truncated, or lost?"
+_DAMAGED_INDEX = re.compile(r"(orderer\d\S*) .*Error opening leveldb: .*corrupted")
+_DAMAGED_BLOCKS = re.compile(r"orderer\d.*Failed getting channel \S+ ledger")
+
+LogReader = Callable[[str], str]
+"""Returns the last lines of a process's log, given its name. Docker keeps those of its containers."""
 
 
 def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
@@ -36,32 +42,40 @@ def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
     ]
 
 
-def crash_findings(home: Home, processes: Sequence[ProcessStatus]) -> list[Finding]:
-    """Return a finding for each process that keeps crashing, with its last error."""
-    errors = {name: last_error(home, name) for name in crashing(home, processes)}
+def crash_findings(home: Home, processes: Sequence[ProcessStatus], read: LogReader | None = None) -> list[Finding]:
+    """Return a finding for each process that keeps crashing, with its `last_error`."""
+    errors = {name: last_error(home, name, read) for name in crashing(home, processes)}
     return [
         Finding(
             f"{name} keeps crashing: {error}",
-            known_remedy(home, error) or f"{home.command('network', 'logs', name)} shows why.",
+            known_remedy(home, f"{name} {error}") or f"{home.command('network', 'logs', name)} shows why.",
         )
         for name, error in errors.items()
     ]
 
 
-def last_error(home: Home, name: str) -> str:
+def log_end(home: Home, name: str) -> str:
+    """Return the last lines of the log that supervisord keeps of a process."""
+    return _tail(home.logs / f"{name}.log")
+
+
+def last_error(home: Home, name: str, read: LogReader | None = None) -> str:
     """Return the last line of a process's log, or the message of its last panic, which a long stack trace follows."""
-    text = _tail(home.logs / f"{name}.log").strip()
+    text = (log_end(home, name) if read is None else read(name)).strip()
     return str((re.findall(r"^panic: .*", text, re.MULTILINE) or text.splitlines() or ["it printed nothing"])[-1])
 
 
 def known_remedy(home: Home, error: str) -> str:
-    """Return what to do about an error in a process's log; "" if that is not known."""
-    if _FORGOTTEN_LOG not in error:
-        return ""
-    return (
-        "The other orderers remember blocks that this one has lost, as after a copy of an older folder. "
-        f"{home.command('orderer', 'rejoin')} brings it back."
-    )
+    """Return what to do about an error that begins with its process's name; "" if that is not known."""
+    rejoin = f"{home.command('orderer', 'rejoin')} brings it back."
+    if _FORGOTTEN_LOG in error:
+        return (
+            f"The other orderers remember blocks that this one has lost, as after a copy of an older folder. {rejoin}"
+        )
+    if damaged := _DAMAGED_INDEX.match(error):
+        index = shown(Layout.of(home).node(damaged[1]) / "data" / "index")
+        return f"Its index is damaged. Delete the folder {index}: the orderer builds it again from its blocks."
+    return f"Its blocks are damaged. {rejoin}" if _DAMAGED_BLOCKS.match(error) else ""
 
 
 def _tail(path: Path) -> str:

@@ -19,12 +19,14 @@ from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.doctor.finding import Finding
+from fabric_fl.network.doctor.service import check_unit
 from fabric_fl.network.engine import choose_engine, find_program, remember_programs
 from fabric_fl.network.errors import ConsortiumError, NotReadyError, PortTakenError
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import Runner, runner_of
+from fabric_fl.network.site.installation import InstalledUnit
 from fabric_fl.network.site.programs import ServiceSettings, is_service_program
 from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.clientfiles import extend_path
@@ -182,7 +184,15 @@ def up(
             tell(welcome(place, plan, newcomers))
         if ends := check_certificates(place.root, datetime.datetime.now(datetime.UTC)):
             tell(f"{len(ends)} certificates expire within a month: {place.command('network', 'renew')} renews them.")
+    _report_service(place, tell)
     return RunningNetwork(place.root, plan)
+
+
+def _report_service(place: Home, tell: Callable[[str], None]) -> None:
+    """Warn if the network's unit in systemd has not started the site."""
+    unit = InstalledUnit.find(place) if ServiceSettings.load(place) is not None else None
+    for finding in check_unit(unit) if unit is not None else ():
+        tell(f"Warning: {finding.problem}. {finding.remedy}")
 
 
 @contextmanager
@@ -205,7 +215,7 @@ def _wait_until_steady(place: Home, supervisor: Runner, *, only_nodes: bool) -> 
     first = {process.name: process.pid for process in watched()}
     while names := crashes.crashing(place, processes := watched()):
         if again := [each for each in processes if each.name in names and not (0 < each.pid == first.get(each.name))]:
-            finding = crashes.crash_findings(place, again)[0]
+            finding = crashes.crash_findings(place, again, supervisor.log_end)[0]
             raise NotReadyError(finding.problem, remedy=finding.remedy)
         time.sleep(_PAUSE_SECONDS)
 
@@ -255,6 +265,7 @@ def _up_as_guest(place: Home, requested: Plan, tell: Callable[[str], None]) -> R
         publish_addresses(plan, place, tell)
         if ServiceSettings.load(place) is not None:
             runner_of(place).run([])  # A guest has only the service's programs.
+    _report_service(place, tell)
     return RunningNetwork(place.root, plan)
 
 
@@ -287,11 +298,12 @@ def status(home: str | Path = ".network") -> NetworkStatus:
     """
     place = Home.at(home)
     plan = load(place)
-    processes = runner_of(place).processes()
+    runner = runner_of(place)
+    processes = runner.processes()
     if processes or plan.guests:
         from fabric_fl.network.doctor import jobs
 
-        crashing = crashes.crash_findings(place, processes)
+        crashing = crashes.crash_findings(place, processes, runner.log_end)
         endorses = readiness.probe(place, plan)
         return NetworkStatus(place.root, plan, processes, endorses, jobs.problems(place, plan), crashing)
     why = "supervisord has ended, but its processes are still running" if orphans.find(place) else "the network is down"

@@ -14,6 +14,21 @@ _PROXIES = re.compile(r"(http|https|all|grpc|no)_proxy", re.IGNORECASE)
 
 
 @dataclass(frozen=True)
+class Recipe:
+    """How one of fabric-fl's own images is built.
+
+    Attributes:
+        file: The Dockerfile's path in a checkout.
+        arguments: The values of its `ARG` instructions.
+        substitute: A larger image that also serves, if this one cannot be built here; "" if there is none.
+    """
+
+    file: str
+    arguments: Mapping[str, str] = field(default_factory=dict)
+    substitute: str = ""
+
+
+@dataclass(frozen=True)
 class Container:
     """How a program runs where the network runs in Docker.
 
@@ -23,7 +38,8 @@ class Container:
         reads: Paths to mount read-only, relative to the network's directory.
         writes: Paths to mount writable, relative to the network's directory.
         alive: Health check command, which exits with 0 while the program is serving.
-        build: Dockerfile of the image, whose folder's parent is the build context; None if the image is pulled.
+        build: Dockerfile of the image, whose folder's parent is the build context; None if it is not here.
+        recipe: How the image is built; None if it is pulled.
     """
 
     image: str
@@ -32,6 +48,7 @@ class Container:
     writes: tuple[str, ...]
     alive: tuple[str, ...]
     build: Path | None = None
+    recipe: Recipe | None = None
 
 
 @dataclass(frozen=True)

@@ -40,6 +40,9 @@ class Runner(Protocol):
     def log_command(self, name: str | None, lines: int, *, follow: bool) -> list[str]:
         """Return the command that prints the last lines of the programs' logs."""
 
+    def log_end(self, name: str) -> str:
+        """Return the last lines of a program's log."""
+
 
 def runner_of(home: Home, runtime: str | None = None) -> Runner:
     """Return a network's process manager: Compose if `runtime` is "docker"; for None, that of the last `up`."""

@@ -15,11 +15,13 @@ from contextlib import contextmanager, suppress
 from typing import Any
 
 from fabric_fl.network import orphans
-from fabric_fl.network.crashes import last_error
+from fabric_fl.network.crashes import last_error, log_end
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
 from fabric_fl.network.program import ProcessStatus, Program, program_environment
+from fabric_fl.network.site.installation import InstalledUnit
 from fabric_fl.network.site.programs import ServiceSettings, is_service_program, service_programs
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.polling import poll_until
 
 STOP_SECONDS = 10  # between SIGTERM and SIGKILL
@@ -30,6 +32,7 @@ _START_SECONDS = 10.0
 # longer. So a program also counts as failing once it has been started this many times.
 _STARTS = 3
 _CONNECTION_ERRORS = (OSError, http.client.HTTPException, xmlrpc.client.ProtocolError)
+_PID_FILE = "supervisord.pid"
 _SERVICE_HEADING = "\n; the programs of `fabric-fl network service`\n"
 
 
@@ -50,6 +53,12 @@ class Supervisor:
         except _CONNECTION_ERRORS:
             return False
         return True
+
+    def process_id(self) -> int | None:
+        """Return the ID of the last supervisord that has started; None if that has shut down."""
+        with suppress(OSError, ValueError):
+            return int((self._home.root / _PID_FILE).read_text())
+        return None
 
     def processes(self) -> list[ProcessStatus]:
         """Return the state of every program; none when supervisord does not run."""
@@ -85,7 +94,7 @@ class Supervisor:
         """Configure supervisord for `programs`: start those that are not running, and stop all others."""
         self._seen.clear()
         self._home.logs.mkdir(parents=True, exist_ok=True, mode=0o700)
-        self._home.supervisor_config.write_text(render(self._home, programs))
+        write_atomically(self._home.supervisor_config, render(self._home, programs), mode=PRIVATE)
         if not self.is_running():
             self._start_supervisord()
             return
@@ -132,9 +141,18 @@ class Supervisor:
             raise NoNetworkError(f"there is no log of {name or 'a network'} in {self._home.logs}")
         return ["tail", "-n", str(lines), *(["-F"] if follow else []), *map(str, wanted)]
 
+    def log_end(self, name: str) -> str:
+        """Return the last lines of a program's log."""
+        return log_end(self._home, name)
+
     def _start_supervisord(self) -> None:
-        """Stop any orphaned processes of the network, start supervisord, and wait until it answers."""
+        """Stop any orphaned processes of the network, start supervisord, and wait until it answers.
+
+        If the network has a unit in systemd, that starts supervisord, unless it fails or this user may not start it.
+        """
         orphans.end(self._home, grace_s=STOP_SECONDS)
+        if (unit := InstalledUnit.find(self._home)) is not None and unit.take_over(self.is_running):
+            return
         log = self._home.logs / "supervisord.log"
         command, environment = supervisord(self._home)
         with log.open("ab") as output:
@@ -193,7 +211,7 @@ def render(home: Home, programs: Sequence[Program]) -> str:
         _ini_section(
             "supervisord",
             logfile="logs/supervisord.log",
-            pidfile="supervisord.pid",
+            pidfile=_PID_FILE,
             childlogdir="logs",
             directory=".",
             umask="077",
@@ -268,6 +286,6 @@ def _escape_percent(value: str) -> str:
 
 
 def _quote_environment_value(value: str) -> str:
-    if '"' in value:
+    if '"' in value or value != value.strip("'"):
         raise ValueError(f"supervisord cannot pass on the quotation mark in {value!r}")
     return f'"{_escape_percent(value)}"'

@@ -1,13 +1,15 @@
 """Run a site as one systemd service, which starts when the machine boots: nodes, store, renewal and participant.
 
-`python -m fabric_fl.network.systemd` is what the service runs, in the network's directory.
+`python -m fabric_fl.network.systemd` is what the service runs, in the network's directory. If Docker runs the nodes and
+the store, the service runs only the renewal and the participant.
 """
 
 from __future__ import annotations
 
 import os
+import shutil
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -15,24 +17,17 @@ from pathlib import Path
 from fabric_fl.network import supervision
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError, NoNetworkError
-from fabric_fl.network.fabric.caconfig import LIFETIME_VARIABLE
-from fabric_fl.network.lifecycle import down
 from fabric_fl.network.plan import load
+from fabric_fl.network.site import variables
+from fabric_fl.network.site.installation import ARGUMENTS, UNIT, is_handed_over
 from fabric_fl.network.site.programs import ServiceSettings
 from fabric_fl.network.supervision import STOP_SECONDS, supervisord
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.systemd import quoted, unit
 from hlf.profile import ParticipantFile, ProfileError
 
-UNIT = "fabric-fl.service"
-_MODULE = "fabric_fl.network.systemd"
-_PROXIES = ("http_proxy", "https_proxy", "all_proxy", "no_proxy")
-_KEPT_VARIABLES = (
-    *(*_PROXIES, *map(str.upper, _PROXIES), "grpc_proxy"),
-    *("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE", "AWS_CA_BUNDLE"),
-    *("HOME", "XDG_STATE_HOME", "XDG_CACHE_HOME", "FABRIC_FL_THREADS", LIFETIME_VARIABLE),
-)
 _CACHES = (".cache", ".keras", ".nv", ".triton")  # in the home folder: downloaded models, and compiled GPU code
+_SYSTEMD_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _RESTRICTIONS = (
     "# Devices, /tmp and writable code stay available: GPUs, the supervisor's socket and compilers need them.",
     "ProtectSystem=strict",
@@ -56,47 +51,49 @@ _RESTRICTIONS = (
 )
 
 
-def write_unit(home: str | Path = ".network", settings: ServiceSettings | None = None) -> Path:
+def write_unit(
+    home: str | Path = ".network",
+    settings: ServiceSettings | None = None,
+    given: Mapping[str, str | None] | None = None,
+) -> Path:
     """Write the systemd unit that starts a site at boot, and return its path.
 
-    The settings, by default the earlier ones, are saved with this process's variables for proxies and certificates. An
-    empty variable removes its saved value. From the next `up` or start of the unit, the service's programs run too.
+    The settings, by default the earlier ones, are saved with the variables that `service_variables` takes from this
+    process and from `given`. From the next `up` or start of the unit, the service's programs run too.
 
     Raises:
         NoNetworkError: No network was started in `home`.
-        NetworkError: The network runs in Docker, which needs no unit, or keeps its ledger in memory; or a setting
-            cannot be passed on.
+        NetworkError: The network keeps its ledger in memory, or a setting cannot be passed on.
     """
     place = Home.at(home)
     plan = load(place)
-    if plan.runtime == "docker":
-        raise NetworkError(
-            "Docker runs this network, and restarts it after a reboot automatically",
-            remedy="`systemctl is-enabled docker` says whether Docker starts with the machine.",
-        )
     if plan.memory:
         raise NetworkError(
             "this network keeps its ledger in memory, so a reboot would erase it",
             remedy="Start one without --memory.",
         )
-    if not place.supervisor_config.exists() and not plan.guests:
+    if not (place.supervisor_config.exists() or place.compose_file.exists() or plan.guests):
         raise NoNetworkError(
             f"the network in {place.root} has not been started yet",
             remedy=f"Start it with {place.command('network', 'up')}.",
         )
     settings = settings or ServiceSettings.load(place) or ServiceSettings()
-    variables = {**settings.environment, **{name: os.environ[name] for name in _KEPT_VARIABLES if name in os.environ}}
-    settings = replace(settings, environment={name: value for name, value in variables.items() if value})
+    environment = variables.service_variables(settings.environment, os.environ, given or {})
+    docker = shutil.which("docker") if plan.runtime == "docker" else None
+    if docker is not None and docker != shutil.which("docker", path=_SYSTEMD_PATH):
+        environment.setdefault("PATH", f"{Path(docker).absolute().parent}:{_SYSTEMD_PATH}")
+    settings = replace(settings, environment=environment)
     try:
         supervision.service_sections(place, settings)
     except ValueError:  # Its message could contain a proxy's password.
         raise NetworkError(
-            "a proxy variable or a path has a quotation mark, a line break, or a space before ; or #",
+            "a variable or a path has a quotation mark, a line break, or a space before ; or #",
             remedy="The supervisor cannot pass these on. Rename the file, or percent-encode the proxy's password.",
         ) from None
     text = render(place, settings)
-    # The service could not create these folders: for what was spent of privacy budgets, and for consortium.yaml.
-    for folder in (_state_folder(settings), *(() if plan.guests else (place.root.parent / "network",))):
+    # The service could not create these folders: for spent privacy budgets, for caches and for consortium.yaml.
+    beside = () if plan.guests else (place.consortium_file.parent,)
+    for folder in (_state_folder(settings), *_caches(settings), *beside):
         with suppress(OSError):  # The commands that write there report this.
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     settings.save(place)
@@ -120,14 +117,18 @@ def render(home: Home, settings: ServiceSettings | None = None) -> str:
         f"CapabilityBoundingSet={'' if home.root.stat().st_uid else 'CAP_DAC_OVERRIDE CAP_NET_BIND_SERVICE'}",
         "# `fabric-fl network service --writable FOLDER` adds a folder; one with a minus sign may be missing.",
     ]
-    paths = dict.fromkeys(_writable_paths(home, settings or ServiceSettings()))
+    settings = settings or ServiceSettings()
+    paths = dict.fromkeys(_writable_paths(home, settings))
     if any(character in str(path) for path in paths for character in "\r\n"):
         raise NetworkError("systemd reads no path with a line break", remedy="Rename the directory.")
     service += [f"ReadWritePaths={quoted(f'-{path}')}" for path in paths]
+    needed = [f"{name}={value}" for name, value in settings.environment.items() if name in variables.FOR_PYTHON]
+    service += [f"Environment={quoted(each)}" for each in needed]
+    after = "network-online.target" + " docker.service" * home.compose_file.exists()
     if home.supervisor_socket.parent != home.root:  # The socket is under TMPDIR, so the service needs the same one.
         service.append(f"Environment={quoted(f'TMPDIR={tempfile.gettempdir()}')}")
     try:
-        return unit("Network of fabric-fl", home.root, ("-m", _MODULE), *service)
+        return unit("Network of fabric-fl", home.root, ARGUMENTS, *service, after=after)
     except ValueError as error:
         raise NetworkError(str(error), remedy="Rename the directory.") from error
 
@@ -136,14 +137,18 @@ def _writable_paths(home: Home, settings: ServiceSettings) -> Iterator[Path]:
     """Yield the folders in which the service may write."""
     yield from (home.root, home.root.parent / "network", _state_folder(settings))
     yield from (Path("/tmp"), Path("/var/tmp"), Path(tempfile.gettempdir()))  # noqa: S108 -- not used, only allowed
-    yield from (_home_folder(settings) / name for name in _CACHES)
-    yield from map(Path, filter(None, (settings.environment.get("XDG_CACHE_HOME"), *settings.writable)))
+    yield from (*_caches(settings), *map(Path, settings.writable))
     for member in load(home).members if home.record.exists() else ():
         with suppress(ProfileError):  # It has not been written yet, and will name folders within the network.
             own = ParticipantFile.load(home.organisation(member.name) / "participant.json")
             store, spent = () if "://" in own.store else (Path(own.store),), (own.spent.parent,) if own.spent else ()
             folders = (home.organisation(member.name), own.private, own.devices, *store, *spent)
             yield from (path for path in map(Path.resolve, folders) if not path.is_relative_to(home.root))
+
+
+def _caches(settings: ServiceSettings) -> list[Path]:
+    named = [Path(settings.environment.get(name, "")) for name in variables.CACHES]
+    return [*(_home_folder(settings) / name for name in _CACHES), *filter(Path.is_absolute, named)]
 
 
 def _home_folder(settings: ServiceSettings) -> Path:
@@ -156,12 +161,14 @@ def _state_folder(settings: ServiceSettings) -> Path:
 
 def run(home: Home) -> None:
     """Replace this process with an existing network's supervisord, after stopping any running instance."""
-    plan = load(home)
-    down(home.root)
-    with home.locked():
-        home.logs.mkdir(exist_ok=True, mode=0o700)
-        text = supervision.render(home, []) if plan.guests else home.supervisor_config.read_text()
-        write_atomically(home.supervisor_config, supervision.with_service(home, text), mode=PRIVATE)
+    if not is_handed_over(home):  # Otherwise `up` has done this, and holds the lock.
+        plan = load(home)
+        with home.locked():
+            supervision.Supervisor(home).shutdown()
+            home.logs.mkdir(exist_ok=True, mode=0o700)
+            has_nodes = not plan.guests and plan.runtime != "docker"
+            text = home.supervisor_config.read_text() if has_nodes else supervision.render(home, [])
+            write_atomically(home.supervisor_config, supervision.with_service(home, text), mode=PRIVATE)
     command, environment = supervisord(home)
     os.chdir(home.root)
     os.execve(command[0], [*command, "--nodaemon"], environment)  # noqa: S606 -- it takes no shell

@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from contextlib import ExitStack
 from dataclasses import replace
 
 import pytest
@@ -10,7 +11,9 @@ from click.testing import CliRunner
 from fabric_fl.cli import main
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network.doctor import channel
+from fabric_fl.sdk.connection import open_organisation
 from fabric_fl.testing import Network
+from hlf.profile import ConnectionProfile
 
 
 @pytest.fixture(scope="module")
@@ -38,6 +41,30 @@ def test_a_missing_contract_or_channel_is_named(network, tmp_path, settings, pro
     file.write_text(json.dumps(json.loads(file.read_text()) | settings))
 
     assert problem in problems(file.parent)
+
+
+def test_a_guest_is_warned_until_it_has_its_pinned_block(network, tmp_path, caplog):
+    folder = shutil.copytree(network.organization("org2"), tmp_path / "guest")
+
+    def warnings():
+        return [each.problem for check in channel.examine_channel(folder) for each in check.warnings]
+
+    assert warnings() == []
+    profile = json.loads((folder / "connection.json").read_text())
+    profile["organizations"]["org2"] |= {
+        "peers": profile["organizations"]["org1"]["peers"],
+        "certificateAuthorities": [],
+    }
+    (folder / "connection.json").write_text(json.dumps(profile))
+
+    with ExitStack() as resources:
+        open_organisation(ConnectionProfile.load(folder), resources)
+
+    (warning,) = warnings()
+    assert warning.startswith(f"Org2MSP uses the peer of Org1MSP, but {folder} has no pinned.block")
+    assert warning in caplog.text
+    (folder / "pinned.block").touch()
+    assert warnings() == []
 
 
 def test_each_missing_step_is_named_in_turn(network, monkeypatch):

@@ -151,7 +151,8 @@ def test_an_interrupted_up_is_completed_by_the_next(folder, up):
     assert call(folder, "network", "up").returncode == 0
 
 
-def test_the_service_brings_the_network_back_after_a_reboot(folder, up):
+def test_the_service_brings_the_network_back_after_a_reboot(folder, up, monkeypatch):
+    monkeypatch.setenv("HOME", str(folder))  # The command creates caches there.
     home = Home.at(folder / ".network")
     written = json.loads(call(folder, "network", "service", "--format", "json").stdout)
     unit = dict(line.split("=", 1) for line in Path(written["unit"]).read_text().splitlines() if "=" in line)

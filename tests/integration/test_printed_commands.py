@@ -110,7 +110,8 @@ def hospitals(tmp_path, monkeypatch):
     """A folder in which three hospitals have trained a model on a network of this machine."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FABRIC_FL_PROFILE", ".network/org1")
-    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "state"))  # `network service` creates a folder there.
+    for name in ("HOME", "XDG_STATE_HOME"):  # `network service` creates folders there.
+        monkeypatch.setenv(name, str(tmp_path / name.lower()))
     monkeypatch.setattr(installation, "install", lambda *_: pytest.fail("a command would install the service"))
     rows = random.Random(1)
     records = [(age, "yes" if age + rows.gauss(0, 9) > 55 else "no") for age in range(20, 90) for _ in (1, 2)]

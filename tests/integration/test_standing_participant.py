@@ -43,11 +43,11 @@ class Site:
         self.private = ConnectionProfile.load(profile).participant.private
         self.process = None
 
-    def start(self):
+    def start(self, before=""):
         words = ["participant", "serve", "--profile", self.profile, "--monitor", f"127.0.0.1:{self.port}"]
         with (self.profile / "serve.log").open("ab") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-c", WITHOUT_THE_WEB_EXTRA, *words], stderr=log, stdout=log
+                [sys.executable, "-c", before + WITHOUT_THE_WEB_EXTRA, *words], stderr=log, stdout=log
             )
 
     def stop(self, number=signal.SIGTERM):
@@ -195,6 +195,26 @@ def test_initial_counts_the_task_and_its_follow_up_run_without_anybody(sites):
     for site in sites:
         site.says("The job for table has ended.")
     assert [task.id for task in await_end(sites[0], "table")] == ["table-data", "table", "table-worth"]
+
+
+def test_a_program_that_hangs_shows_in_health_and_metrics(sites):
+    first = sites[0]
+    first.stop()
+    first.start("import fabric_fl.jobs.holdups as holdups; holdups.LASTING_S = 0; ")
+    assign(first.profile, f"{{tasks: [hung], program: [sleep, '600'], {RULE}}}")
+
+    create(first.profile, "hung", patience_s=1)
+
+    wait_for(lambda: health(first.port).get("jobs") == "stalled")
+    assert health(first.port)["status"] == "degraded"
+    wait_for(lambda: metrics(first.port).get("fabric_fl_job_problems") == 1)
+    assert "the job for hung holds up the task" in first.call("doctor", check=False).stdout
+    with open_session(first.profile) as session:
+        session.ledger.cancel_task("hung")
+    assign(first.profile)
+    wait_for(lambda: health(first.port)["jobs"] == "ok")
+    assert first.stop() == 0
+    first.start()
 
 
 def test_a_broken_file_is_reported_and_the_last_valid_one_stays(sites):

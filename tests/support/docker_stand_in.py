@@ -42,7 +42,8 @@ def containers():
 
 
 def keep(state):
-    CONTAINERS.write_text(json.dumps(state))
+    (new := PLACE / f"containers.{os.getpid()}").write_text(json.dumps(state))
+    new.replace(CONTAINERS)  # The service asks at any time.
 
 
 def images():
@@ -99,12 +100,15 @@ def up(file, _arguments):
         if changed:
             end(present.pop(name))
         if name not in present or (present[name]["pid"] and not is_alive(present[name]["pid"])):
-            began = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime()) + ".123456789Z"
             identifier = hashlib.sha256(name.encode()).hexdigest()
-            present[name] = {"id": identifier, "began": began, "service": text, "pid": start(name, service)}
+            present[name] = {"id": identifier, "began": now(), "service": text, "pid": start(name, service)}
     for name in set(present) - set(wanted):
         end(present.pop(name))
     keep(present)
+
+
+def now():
+    return time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime()) + ".123456789Z"
 
 
 def start(name, service):
@@ -182,7 +186,7 @@ def stop(_file, arguments):
 def restart(_file, arguments):
     present, name = containers(), arguments[-1]
     end(present[name])
-    present[name]["pid"] = start(name, json.loads(present[name]["service"]))
+    present[name] |= {"began": now(), "pid": start(name, json.loads(present[name]["service"]))}
     keep(present)
 
 
@@ -197,6 +201,7 @@ PLAIN = {
     "image": image,
     "pull": take_image,
     "build": take_image,
+    "tag": lambda arguments: take_image(arguments[1:]),
     "ps": ps,
     "inspect": inspect,
 }

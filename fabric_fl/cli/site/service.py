@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -18,6 +19,13 @@ from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkError
 
 
+def _checked_variables(_context: click.Context, _option: click.Parameter, given: tuple[str, ...]) -> tuple[str, ...]:
+    for name in (each.partition("=")[0] for each in given):
+        if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]*", name):
+            raise click.BadParameter(f"{name!r} is not a variable's name. Write NAME=VALUE, such as NCCL_DEBUG=INFO.")
+    return given
+
+
 @click.command()
 @click.option("--install", "installs", is_flag=True, help="Also install the unit and start it, through sudo.")
 @with_monitor
@@ -27,6 +35,14 @@ from fabric_fl.network.errors import NetworkError
     type=click.Path(path_type=Path, file_okay=False, exists=True),
     help="Another folder in which your programs may write.",
 )
+@click.option(
+    "--env",
+    "variables",
+    multiple=True,
+    metavar="NAME[=VALUE]",
+    callback=_checked_variables,
+    help="Another variable for jobs. Without a value, your shell's is taken; if that has none, it is removed.",
+)
 @home_or_profile
 @with_output
 def service(
@@ -35,28 +51,32 @@ def service(
     certificate: Path | None,
     key: Path | None,
     writable: tuple[Path, ...],
+    variables: tuple[str, ...],
     home: Path,
     out: Output,
 ) -> None:
     """Write a unit for systemd, which runs the nodes, the store, the renewal of certificates and `participant serve`.
 
-    Its options, and your shell's variables for proxies and certificates, are remembered in .network/service.json.
+    Its options are remembered in .network/service.json, with your shell's variables for proxies, certificates, GPUs,
+    threads and caches. If Docker runs the nodes and the store, the unit runs the other two.
     """
     from fabric_fl.network.site import installation
-    from fabric_fl.network.systemd import UNIT
+    from fabric_fl.network.site.installation import UNIT
+    from fabric_fl.network.site.starting import start_service
 
     require_pair(certificate, key)
     place = Home.at(home)
     if os.geteuid() == 0 and place.root.exists() and place.root.stat().st_uid != 0:
         given = [("monitor", monitor), ("certificate", certificate), ("key", key), *(("writable", w) for w in writable)]
+        given += [("env", each) for each in variables]
         _write_as_owner(place, [f"--{name}={value}" for name, value in given if value is not None])
     else:
-        _write(place, monitor, certificate, key, writable)
+        _write(place, monitor, certificate, key, writable, variables)
     unit = place.root / UNIT
     install = [f"sudo cp {shlex.quote(shown(unit))} {installation.UNITS}/", f"sudo systemctl enable --now {UNIT}"]
-    value = {"unit": str(unit), "install": install, "installed": installs}
+    value = {"unit": str(unit), "install": install, "installed": installs, "variables": _variable_names(place)}
     if installs:
-        installation.install(unit)
+        start_service(place)
         out.text(f"{UNIT} is started, and starts with the machine. {place.command('doctor')} checks it.", value)
         return
     lines = [f"The unit is {shown(unit)}. --install, or these commands, start the site now and after each reboot:"]
@@ -64,7 +84,12 @@ def service(
 
 
 def _write(
-    home: Home, monitor: str | None, certificate: Path | None, key: Path | None, writable: tuple[Path, ...]
+    home: Home,
+    monitor: str | None,
+    certificate: Path | None,
+    key: Path | None,
+    writable: tuple[Path, ...],
+    variables: tuple[str, ...],
 ) -> None:
     """Write the unit with the earlier settings and these changes, and warn if the monitoring port is taken."""
     from fabric_fl.network.consortium import Address
@@ -78,11 +103,21 @@ def _write(
     settings = replace(settings, monitor=monitor or settings.monitor, writable=tuple(folders))
     if certificate is not None and key is not None:
         settings = replace(settings, certificate=str(certificate.absolute()), key=str(key.absolute()))
-    write_unit(home.root, settings)
+    parts = (each.partition("=") for each in variables)
+    write_unit(home.root, settings, {name: value if sign else os.environ.get(name) for name, sign, value in parts})
+    click.echo(
+        f"Of your variables, jobs get {', '.join(_variable_names(home)) or 'none'}. --env adds another.", err=True
+    )
     if settings.monitor != OFF and (before is None or before.monitor != settings.monitor):
         address = Address.parse(settings.monitor)
         if not is_free(address.host, address.port):
             click.echo(f"{address} is in use. End that program, or choose another port with --monitor.", err=True)
+
+
+def _variable_names(home: Home) -> list[str]:
+    from fabric_fl.network.site.programs import ServiceSettings
+
+    return sorted((ServiceSettings.load(home) or ServiceSettings()).environment)
 
 
 def _write_as_owner(home: Home, options: list[str]) -> None:
@@ -115,4 +150,7 @@ def _write_as_owner(home: Home, options: list[str]) -> None:
     if done.returncode:  # It has printed its error.
         sys.exit(done.returncode)
     if not any(name.lower().endswith("_proxy") for name in os.environ):
-        click.echo("sudo hides your shell's variables. If jobs need a proxy, run this command without sudo.", err=True)
+        click.echo(
+            "sudo hides your shell's variables. If jobs need a proxy or a certain GPU, run this command without sudo.",
+            err=True,
+        )

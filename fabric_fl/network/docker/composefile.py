@@ -15,7 +15,7 @@ from typing import Any
 import yaml
 
 from fabric_fl.network.directory import Home
-from fabric_fl.network.program import Container, Program
+from fabric_fl.network.program import Container, Program, Recipe
 from fabric_fl.network.supervision import LOG_FILES, LOG_MEGABYTES, STOP_SECONDS
 
 # The official images declare these unused paths as volumes. A tmpfs on each keeps anonymous volumes from piling up.
@@ -37,16 +37,17 @@ def render(home: Home, programs: list[Program]) -> str:
     return yaml.safe_dump(_escape_dollars({"name": project(home), "services": services}), sort_keys=False)
 
 
-def build(dockerfile: Path) -> dict[str, str]:
+def build(dockerfile: Path, recipe: Recipe | None = None) -> dict[str, Any]:
     """Return the `build` section of a Compose service for a Dockerfile."""
-    return {"context": str(dockerfile.parents[1]), "dockerfile": str(dockerfile)}
+    arguments = {"args": dict(recipe.arguments)} if recipe is not None and recipe.arguments else {}
+    return {"context": str(dockerfile.parents[1]), "dockerfile": str(dockerfile), **arguments}
 
 
 def _compose_service(home: Home, program: Program, container: Container) -> dict[str, Any]:
     """Return the compose.yaml service definition that runs one program in its container."""
     return {
         "image": container.image,
-        **({"build": build(container.build)} if container.build else {}),
+        **({"build": build(container.build, container.recipe)} if container.build else {}),
         **({"command": list(container.command)} if container.command else {}),
         # the operator's ID, so that containers can read the keys, and the operator owns what they write
         "user": f"{os.getuid()}:{os.getgid()}",

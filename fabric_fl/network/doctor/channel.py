@@ -8,8 +8,9 @@ from pathlib import Path
 from fabric_protos.common import configtx_pb2
 from fabric_protos.peer.lifecycle import lifecycle_pb2
 
+from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.doctor.run_checks import Check
+from fabric_fl.network.doctor.run_checks import Check, check_pinned_block
 from hlf import protoutil
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.gateway import EndorseError, EvaluateError, connect
@@ -23,13 +24,15 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
     """Diagnose a Fabric channel and its chaincode through an organisation's peer, and yield each check's result.
 
     `folder` is the organisation's profile folder. The checks cover the peer, the anchor peers, the chaincode's
-    definition and process, and endorsement. They stop early after a problem that would make the rest fail too.
+    definition and process, endorsement and the jobs. They stop early after a problem that would make the rest fail too.
 
     Raises:
         ProfileError: The folder lacks a connection profile, an identity or participant.json.
     """
     profile = ConnectionProfile.load(folder)
     channel = profile.participant.channel
+    if profile.operator is not None:
+        yield check_pinned_block(profile)
     try:
         answer = _query_own_peer(profile, "cscc", "GetChannelConfig", channel)
     except EvaluateError as error:
@@ -48,6 +51,7 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
             return
     if not anchors.findings:
         yield Check("endorsement", _check_endorsement(profile))
+    yield Check("jobs", tuple(jobs.problems_in(Path(folder))))
 
 
 def check_anchor_peers(config: ChannelConfig) -> tuple[Finding, ...]:
@@ -74,7 +78,8 @@ def _check_definition(profile: ConnectionProfile) -> tuple[Finding, ...]:
         if "is not defined" not in error.message:
             raise
         return (Finding(f"the contract {name} is not deployed on the channel {channel}", remedy),)
-    if not lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer).approvals.get(profile.msp_id):
+    approvals = lifecycle_pb2.QueryChaincodeDefinitionResult.FromString(answer).approvals
+    if profile.operator is None and not approvals.get(profile.msp_id):  # A guest has no peer on which to approve.
         return (Finding(f"{profile.msp_id} has not approved the committed definition of {name}", remedy),)
     return ()
 

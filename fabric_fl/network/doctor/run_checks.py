@@ -14,7 +14,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.network import crashes, readiness
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
-from fabric_fl.network.doctor import certificates, disk, jobs, ledger, members, policy, programs, stores
+from fabric_fl.network.doctor import certificates, disk, jobs, ledger, members, policy, programs, service, stores
 from fabric_fl.network.doctor.finding import Finding, Weakness
 from fabric_fl.network.engine import CLIENT_PROGRAMS, FABRIC_PROGRAMS
 from fabric_fl.network.fabric.contract_status import contract_status
@@ -22,7 +22,9 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import assign_ports
 from fabric_fl.network.plan import Plan, load
 from fabric_fl.network.runner import Runner, runner_of
+from fabric_fl.network.site.installation import InstalledUnit
 from fabric_fl.network.store.served import published_url, served_stores
+from hlf.gateway.pinned_roots import missing_pinned_block
 from hlf.osutil.ports import is_free
 from hlf.profile import ConnectionProfile, ParticipantFile
 
@@ -63,8 +65,9 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     supervisor = runner_of(place)
     if not supervisor.is_running():
         yield _run_check("ports", lambda: check_ports(place, plan))
-        yield Check("processes", (Finding("the network is down", f"{place.command('network', 'up')} starts it."),))
+        yield Check("processes", (service.network_is_down(place),))
         return
+    yield from _examine_service(place)
     yield _run_check("processes", lambda: check_processes(place, supervisor))
     yield _run_check(
         "clocks", lambda: ledger.check_clocks(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC))
@@ -89,10 +92,18 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
     yield _run_check("jobs", lambda: jobs.problems(place, plan))
 
 
+def _examine_service(place: Home) -> Iterator[Check]:
+    if (unit := InstalledUnit.find(place)) is not None:
+        yield _run_check("service", lambda: service.check_unit(unit))
+
+
 def _examine_guest(place: Home, plan: Plan) -> Iterator[Check]:
     """Run the checks for a guest: a member without nodes, which uses the peers of another member, its operator."""
     yield _run_check("disk", lambda: _check_disks(place, plan))
     yield _run_check("certificates", lambda: _check_certificates(place))
+    yield from _examine_service(place)
+    with suppress(FabricFLError):  # The next check finds a missing profile.
+        yield check_pinned_block(ConnectionProfile.load(place.organisation(plan.guests[0].name)))
     remedy = "Check the connection and `https_proxy`, and ask your operator to run `fabric-fl doctor`."
     problems = filter(None, readiness.probe(place, plan).values())
     yield Check(
@@ -101,6 +112,12 @@ def _examine_guest(place: Home, plan: Plan) -> Iterator[Check]:
     )
     yield _run_check("blob stores", lambda: _check_stores(place, plan))
     yield _run_check("jobs", lambda: jobs.problems(place, plan))
+
+
+def check_pinned_block(profile: ConnectionProfile) -> Check:
+    """Warn if a guest lacks the configuration block from which it takes the members' root certificates."""
+    warning = missing_pinned_block(profile)
+    return Check("pinned certificates", (), () if warning is None else (Weakness(*warning),))
 
 
 def _check_certificates(place: Home) -> list[Finding]:
@@ -179,7 +196,7 @@ def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
     """Find programs that keep crashing, or do not run although the network is up."""
     processes = supervisor.processes()
     crashing = crashes.crashing(place, processes)
-    return crashes.crash_findings(place, processes) + [
+    return crashes.crash_findings(place, processes, supervisor.log_end) + [
         Finding(
             f"{process.name} does not run: {process.state}, {process.detail}",
             f"{place.command('network', 'logs', process.name)} shows why; "

@@ -10,9 +10,12 @@ from pathlib import Path
 
 from fabric_fl.network.chaincode import ContractProcess
 from fabric_fl.network.consortium import Address, Consortium, Versions
+from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
-from fabric_fl.network.program import Container, Program
+from fabric_fl.network.program import Container, Program, Recipe
+from fabric_fl.network.store.served import ServedStore
+from fabric_fl.network.store.store_profile import blobs_folder, store_profile
 from fl_chaincode.release import rules_digest
 
 CHAINCODE_IMAGE = "fabric-fl-chaincode"
@@ -20,7 +23,12 @@ _DIGITS = 16  # hex digits of the contract's source digest in the image's tag
 
 
 def with_containers(
-    programs: Sequence[Program], topology: Topology, consortium: Consortium, contracts: Sequence[ContractProcess]
+    programs: Sequence[Program],
+    topology: Topology,
+    consortium: Consortium,
+    contracts: Sequence[ContractProcess],
+    stores: Sequence[ServedStore],
+    home: Home,
 ) -> list[Program]:
     """Return the network's programs, each with the definition of the Docker container in which it runs."""
     versions = consortium.fabric or Versions()
@@ -36,7 +44,7 @@ def with_containers(
             return _peer_or_orderer_container(program, nodes[program.name], versions)
         if program.name in chaincodes:
             return _chaincode_container(program, chaincodes[program.name])
-        return _store_container(program)
+        return _store_container(program, next(store for store in stores if store.name == program.name), home)
 
     return [replace(program, container=container(program)) for program in programs]
 
@@ -83,18 +91,23 @@ def _chaincode_container(program: Program, contract: ContractProcess) -> Contain
         writes=(),
         alive=_port_check_command(program, "/opt/chaincode/bin/python"),
         build=_dockerfile("fl_chaincode", "Dockerfile") if digest == rules_digest() else None,
+        recipe=Recipe("chaincode/Dockerfile"),
     )
 
 
-def _store_container(program: Program) -> Container:
-    profile = program.command[program.command.index("--profile") + 1]
+def _store_container(program: Program, store: ServedStore, home: Home) -> Container:
+    """Return the store's container. Other companies connect to it, so it gets only its TLS key and the client's."""
+    layout, version = Layout.relative(), importlib.metadata.version("fabric-fl")
+    command = list(program.command[program.command.index("store") :])
+    command[command.index("--profile") + 1] = str(store_profile(layout, store))
     return Container(
-        image=f"fabric-fl:{importlib.metadata.version('fabric-fl')}",
-        command=program.command[program.command.index("store") :],
-        reads=(profile, str(Layout.relative().node(program.name))),
-        writes=(f"{profile}/blobs",),
+        image=f"fabric-fl-store:{version}",
+        command=tuple(command),
+        reads=(f"{store.organisation.name}/msp", str(layout.node(store.name))),
+        writes=(str(blobs_folder(home, store)),),
         alive=_port_check_command(program, "/opt/fabric-fl/bin/python"),
         build=_dockerfile("fabric_fl", "deploy/Dockerfile"),
+        recipe=Recipe("deploy/Dockerfile", {"EXTRAS": ""}, substitute=f"fabric-fl:{version}"),
     )
 
 

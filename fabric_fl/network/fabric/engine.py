@@ -41,6 +41,7 @@ from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner, runner_of
 from fabric_fl.network.store.served import decide_stores, served_stores
+from fabric_fl.network.store.store_profile import write_store_profiles
 from hlf.ca import CAClient, CAUnavailable
 from hlf.gateway.peer import channel_config
 from hlf.profile import ConnectionProfile
@@ -108,13 +109,16 @@ class FabricEngine:
         own, contracts = local_topology(plan, topology), contract_processes(plan, layout, served)
         in_docker = self.runtime == "docker"
         binaries = {name: Path(name) for name in programs.SERVERS} if in_docker else self._binaries
+        stores = served_stores(plan, home)
         natively = [
             *programs.authorities(binaries, own, plan.consortium),
             *programs.nodes(binaries, own, topology, plan.consortium, layout),
             *(contract.program(plan) for contract in contracts),
-            *(store.program(layout) for store in served_stores(plan, home)),
+            *(store.program(layout) for store in stores),
         ]
-        return containers.with_containers(natively, own, plan.consortium, contracts) if in_docker else natively
+        if not in_docker:
+            return natively
+        return containers.with_containers(natively, own, plan.consortium, contracts, stores, home)
 
     def _runnable(self, plan: Plan, home: Home, served: Served) -> Served:
         """Omit current rules that have no copy if their process has ended, and their release is no longer installed."""
@@ -151,6 +155,8 @@ class FabricEngine:
         clients.write_folders(
             plan.consortium, topology, home, [organisation.name for organisation in plan.organisations]
         )
+        if self.runtime == "docker":
+            write_store_profiles(plan, home)
         write_connections(plan, topology, layout, load_served(home, plan.consortium.chaincode))
         if bootstrap_bundle.creates_genesis(plan):
             write_genesis(self._tools, plan.consortium, topology, layout)

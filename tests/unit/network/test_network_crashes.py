@@ -78,3 +78,19 @@ def test_a_panic_is_reported_without_its_stack_trace_and_a_lost_raft_log_has_a_r
 
     assert finding.problem == f"peer keeps crashing: {panic}"
     assert "`fabric-fl orderer rejoin`" in finding.remedy
+
+
+@pytest.mark.parametrize(
+    ("name", "panic", "remedy"),
+    [  # These are the messages of Fabric 3.1.
+        ("orderer0-org1", "Error opening leveldb: leveldb: manifest corrupted", "fabric/orderer0-org1/data/index:"),
+        ("orderer1", "Error opening leveldb: leveldb/storage: corrupted or incomplete CURRENT", "orderer1/data/index:"),
+        ("orderer1", "Failed getting channel fl's ledger: error decoding the block number", "orderer rejoin"),
+        ("orderer1", "Error opening leveldb: resource temporarily unavailable", "shows why"),
+        ("peer0-org1", "Error opening leveldb: leveldb: manifest corrupted", "shows why"),
+    ],
+)
+def test_an_orderers_damaged_files_have_a_remedy(home, name, panic, remedy):
+    (finding,) = crash_findings(home, [ProcessStatus(name, "FATAL", 0, 0, "")], lambda _: f"panic: {panic}\n\tmain.go")
+
+    assert remedy in finding.remedy

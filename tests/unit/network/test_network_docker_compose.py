@@ -13,7 +13,7 @@ import pytest
 import yaml
 from docker_programs import put_on_path
 
-from fabric_fl import network
+from fabric_fl import __version__, network
 from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, Plan, Versions
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.compose import Compose
@@ -24,7 +24,9 @@ from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.plan import load, resolve_ports, save
 from fabric_fl.network.runner import runner_of
+from fabric_fl.network.store.store_profile import write_store_profiles
 from fabric_fl.network.supervision import Supervisor
+from fabric_fl.network.systemd import write_unit
 
 ROOT = Path(__file__).parents[3]
 
@@ -170,23 +172,80 @@ def test_images_are_looked_for_then_pulled_or_built_once(home, programs, docker)
 
     assert calls[:2] == [["info", "--format", "{{.ServerVersion}}"], ["compose", "version", "--short"]]
     wanted = ["hyperledger/fabric-ca:1.5.15", "hyperledger/fabric-orderer:2.5.12", "hyperledger/fabric-peer:2.5.12"]
-    pulled = [call for image in wanted for call in (["image", "inspect", image], ["pull", "--quiet", image])]
+    looked = [["image", "inspect", image] for image in wanted]
+    pulled = [["pull", "--quiet", image] for image in wanted]
     own = ["image", "inspect", chaincode_image()]
     built = ["build", "--file", str(ROOT / "chaincode" / "Dockerfile"), "--tag", chaincode_image(), str(ROOT)]
-    assert calls[2:] == [*pulled, own, built]
+    assert calls[2:] == [*looked, own, *pulled, built]
     assert [call[0] for call in docker.calls()[len(calls) :]] == ["image"] * 4
     assert len(told) == 4
 
 
-def test_a_contract_without_a_dockerfile_beside_it_is_refused_with_the_command_that_builds_it(home, programs, docker):
-    alone = [
-        replace(program, container=replace(program.container, build=None))
-        for program in programs
-        if program.name == "fl-org1"
-    ]
+def from_a_wheel(programs):
+    return [replace(program, container=replace(program.container, build=None)) for program in programs]
 
+
+@pytest.fixture
+def store(home):
+    """The program of a company's store."""
+    plan = Plan("fabric", Consortium.default(1), here=("org1",))
+    return next(each for each in FabricEngine({}, "docker").programs(plan, home) if each.name == "blobs-org1")
+
+
+def test_the_store_gets_no_secret_but_its_own_key_and_the_clients(home, store):
+    own = home.organisation("org1")
+    own.mkdir()
+    authority = {"url": "https://localhost:7054", "registrar": [{"enrollId": "a", "enrollSecret": "hidden"}]}
+    (own / "connection.json").write_text(json.dumps({"certificateAuthorities": {"ca": authority}}))
+
+    write_store_profiles(Plan("fabric", Consortium.default(1), here=("org1",)), home)
+
+    (service,) = services(home, [store]).values()
+    mounted = {Path(mount["source"]).relative_to(home.root).as_posix() for mount in service["volumes"]}
+    assert mounted == {"org1/msp", "org1/blobs", "fabric/blobs-org1"}
+    profile = home.root / service["command"][service["command"].index("--profile") + 1]
+    assert profile.is_relative_to(home.root / "fabric/blobs-org1")
+    assert (profile / "msp").resolve() == own / "msp"
+    assert "hidden" not in (profile / "connection.json").read_text()
+
+
+def test_the_stores_image_has_no_extras_but_the_large_one_also_serves(home, store, docker):
     with pytest.raises(DockerError) as refused:
-        Compose(home).prepare(alone, print)
+        Compose(home).prepare(from_a_wheel([store]), print)
+    assert f"--build-arg=EXTRAS= --tag fabric-fl-store:{__version__} ." in refused.value.remedy
+    (docker.place / "images").write_text(f"fabric-fl:{__version__}")
+
+    Compose(home).prepare(from_a_wheel([store]), print)
+
+    assert docker.calls()[-1] == ["tag", f"fabric-fl:{__version__}", f"fabric-fl-store:{__version__}"]
+
+
+def test_the_service_runs_beside_the_containers_and_ends_with_them(home, programs, docker):
+    lay_what_enrolment_lays(home)
+    plan = Plan("fabric", Consortium.default(2), runtime="docker")
+    save(home, plan, plan)
+    runner = Compose(home)
+    runner.prepare(programs, print)
+    runner.run(programs)
+
+    assert "After=network-online.target docker.service" in write_unit(home.root).read_text()
+    try:
+        runner.run(programs)
+
+        assert [each.name for each in Supervisor(home).processes()] == ["renewal"]
+        assert {"renewal", "peer0-org1"} <= {each.name for each in runner.processes()}
+        assert runner.log_command("renewal", 1, follow=False)[-1] == str(home.logs / "renewal.log")
+        assert str(docker.place / "bin") in home.supervisor_config.read_text(), "systemd's PATH lacks this docker"
+    finally:
+        runner.shutdown()
+    assert runner.processes() == []
+
+
+def test_a_contract_without_a_dockerfile_beside_it_is_refused_with_the_command_that_builds_it(home, programs, docker):
+    with pytest.raises(DockerError) as refused:
+        Compose(home).prepare(from_a_wheel(programs), print)
+
+    assert "pull" not in [call[0] for call in docker.calls()]
     assert f"docker build --file chaincode/Dockerfile --tag {chaincode_image()} ." in refused.value.remedy
 
 

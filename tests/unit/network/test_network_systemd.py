@@ -8,13 +8,18 @@ import subprocess
 import sys
 
 import pytest
+from click.testing import CliRunner
+from supervisor.datatypes import dict_of_key_value_pairs
 
 from fabric_fl import network
+from fabric_fl.cli import main
 from fabric_fl.network import Consortium, NetworkError, Plan, orphans, supervision
 from fabric_fl.network.directory import Home
+from fabric_fl.network.doctor.service import check_unit, network_is_down
 from fabric_fl.network.plan import resolve_ports, save
 from fabric_fl.network.site import installation
 from fabric_fl.network.site.programs import ServiceSettings
+from fabric_fl.network.site.starting import start_service
 from fabric_fl.network.systemd import UNIT, render, write_unit
 
 
@@ -59,15 +64,13 @@ def test_the_unit_runs_as_the_directorys_owner_and_escapes_what_systemd_would_re
     assert re.search(r"^User=\w+$", unit, re.MULTILINE)
 
 
-def test_write_unit_rejects_missing_unstarted_in_memory_and_docker_networks(tmp_path):
+def test_write_unit_rejects_missing_unstarted_and_in_memory_networks(tmp_path):
     with pytest.raises(network.NoNetworkError, match="there is no network"):
         write_unit(tmp_path / "none")
     with pytest.raises(network.NoNetworkError, match="not been started"):
         write_unit(planned(tmp_path / "planned").root)
     with pytest.raises(NetworkError, match="in memory"):
         write_unit(planned(tmp_path / "memory", memory=True).root)
-    with pytest.raises(NetworkError, match="Docker"):
-        write_unit(planned(tmp_path / "docker", runtime="docker").root)
 
 
 def started(folder, **participant) -> Home:
@@ -113,6 +116,37 @@ def test_jobs_get_the_shells_proxy_until_an_empty_variable_removes_it(tmp_path, 
         write_unit(home.root)
 
 
+def test_the_caches_of_a_new_account_exist_and_are_writable(tmp_path, monkeypatch):
+    monkeypatch.setenv("HF_HOME", str(tmp_path / "models"))
+
+    text = write_unit(started(tmp_path / ".network").root).read_text()
+
+    for folder in (tmp_path / "models", *(tmp_path / "home" / name for name in (".cache", ".keras", ".nv", ".triton"))):
+        assert folder.is_dir()
+        assert f'ReadWritePaths="-{folder}"' in text
+
+
+def test_jobs_get_the_choice_of_gpu_and_the_variables_that_are_named(tmp_path):
+    home = started(tmp_path / ".network")
+
+    def service(*options, **shell):
+        words = ["network", "service", "--home", str(home.root), "--monitor", "off", *options]
+        done = CliRunner().invoke(main, words, env=shell)
+        line = re.search(r"^environment = (.*)$", supervision.render(home, []), re.MULTILINE)[1]
+        return done, dict_of_key_value_pairs(line.replace("%%", "%"))
+
+    shell = {"CUDA_VISIBLE_DEVICES": "1", "LD_LIBRARY_PATH": "/opt/cuda", "TOKEN": "secret", "OTHER": "1"}
+    done, variables = service("--env", "WARD=7, a=5%", "--env", "TOKEN", **shell)
+    assert [variables.get(name) for name in (*shell, "WARD")] == ["1", "/opt/cuda", "secret", None, "7, a=5%"]
+    assert re.search("jobs get .*CUDA_VISIBLE_DEVICES, .*TOKEN, WARD", done.stderr)
+    assert "secret" not in done.output + (home.root / UNIT).read_text()
+    assert 'Environment="LD_LIBRARY_PATH=/opt/cuda"' in (home.root / UNIT).read_text()
+
+    _, variables = service("--env", "TOKEN", CUDA_VISIBLE_DEVICES="")
+    assert [variables.get(name) for name in ("CUDA_VISIBLE_DEVICES", "TOKEN", "WARD")] == ["", None, "7, a=5%"]
+    assert "'MY WARD' is not a variable's name" in service("--env", "MY WARD=7")[0].stderr
+
+
 def test_a_process_of_the_network_does_not_change_the_services_programs(tmp_path, monkeypatch):
     home = started(tmp_path / ".network")
     write_unit(home.root)
@@ -129,7 +163,7 @@ def system(tmp_path, monkeypatch):
     """Stand-ins for systemd's folder, `systemctl` and `sudo`. Returns the file that lists their calls."""
     for folder in ("bin", "units"):
         (tmp_path / folder).mkdir()
-    for name, rest in (("systemctl", f'echo "$@" >> {tmp_path}/calls'), ("sudo", 'exec "$@"')):
+    for name, rest in (("systemctl", f'echo "$@" >> {tmp_path}/calls'), ("sudo", '[ "$1" != -n ] || shift; exec "$@"')):
         (tmp_path / "bin" / name).write_text(f"#!/bin/sh\n{rest}\n")
         (tmp_path / "bin" / name).chmod(0o700)
     monkeypatch.setenv("PATH", f"{tmp_path}/bin:{os.environ['PATH']}")
@@ -149,3 +183,52 @@ def test_installing_starts_the_unit_and_never_replaces_another_networks(tmp_path
     (tmp_path / "bin" / "systemctl").write_text("#!/bin/sh\necho not booted with systemd; exit 1\n")
     with pytest.raises(NetworkError, match="has failed: not booted with systemd"):
         installation.install(unit)
+
+
+def answer_as_systemd(folder, state, starts="true"):
+    """Let `systemctl` report a state, and run a script when it is to start the unit."""
+    script = f"""#!/bin/sh
+[ "$1" != show ] || printf 'MainPID=%s\\nActiveState={state}\\n' "$(cat {folder}/pid 2>/dev/null || echo 0)"
+[ "$1" != restart ] || {{ {starts}
+}}
+"""
+    (folder / "bin" / "systemctl").write_text(script)
+
+
+def test_a_unit_that_ends_at_once_is_not_called_started_and_doctor_names_the_journal(tmp_path, system):
+    home = started(tmp_path / ".network")
+    write_unit(home.root)
+    answer_as_systemd(tmp_path, "activating")
+    shutil.copy(tmp_path / "bin" / "sudo", journal := tmp_path / "bin" / "journalctl")
+    journal.write_text("#!/bin/sh\necho libpython: cannot open\n")
+
+    with pytest.raises(NetworkError, match="has ended as soon as it was started: libpython: cannot open"):
+        start_service(home)
+
+    assert network_is_down(home).remedy == f"`sudo journalctl --unit {UNIT}` shows why."
+    answer_as_systemd(tmp_path, "inactive")
+    assert "network up" in network_is_down(home).remedy
+
+
+@pytest.mark.parametrize("may_start", [True, False], ids=["with sudo", "without"])
+def test_the_installed_unit_starts_the_supervisor_or_doctor_says_how(tmp_path, system, may_start):
+    home = planned(tmp_path / ".network")
+    home.supervisor_config.touch()
+    shutil.copy(write_unit(home.root), tmp_path / "units" / "ours.service")
+    (home.root / "service.json").unlink()  # The supervisor needs no programs here.
+    unit = f"cd {home.root}; {sys.executable} -m fabric_fl.network.systemd >/dev/null 2>&1 & echo $! > {tmp_path}/pid"
+    answer_as_systemd(tmp_path, "inactive", unit if may_start else "exit 1")
+    supervisor = supervision.Supervisor(home)
+
+    try:
+        with home.locked():  # as `up` holds it
+            supervisor.run([])
+
+        remedies = [each.remedy for each in check_unit(installation.InstalledUnit.find(home))]
+        assert supervisor.is_running()
+        if may_start:
+            assert (supervisor.process_id(), remedies) == (int((tmp_path / "pid").read_text()), [])
+        else:
+            assert remedies == ["Run `sudo systemctl start ours.service`."]
+    finally:
+        supervisor.shutdown()

@@ -1,0 +1,50 @@
+"""The profile of a store in a container: how to reach the peers as the client, and no other secret.
+
+The organisation's own folder also has the administrator's key, the masking keys, the secret of the CA's registrar, and
+perhaps credentials for buckets.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path
+
+from fabric_fl.network.directory import Home
+from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.plan import Plan
+from fabric_fl.network.store.served import ServedStore, served_stores
+from hlf.clientfiles import write_participant_file
+from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.profile import ParticipantFile, ProfileError
+
+
+def store_profile(layout: Layout, store: ServedStore) -> Path:
+    """Return the folder of a store's profile."""
+    return layout.node(store.name) / "profile"
+
+
+def blobs_folder(home: Home, store: ServedStore) -> Path:
+    """Return the folder that a store serves."""
+    folder = home.organisation(store.organisation.name)
+    with suppress(ProfileError):  # `up` has yet to write the file, or reports what is wrong with it.
+        if "://" not in (named := ParticipantFile.load(folder / "participant.json").store):
+            return Path(named)
+    return folder / "blobs"
+
+
+def write_store_profiles(plan: Plan, home: Home) -> None:
+    """Write the profile of each store that this machine serves, from its organisation's."""
+    for store in served_stores(plan, home):
+        own, folder = home.organisation(store.organisation.name), store_profile(Layout.of(home), store)
+        make_private(folder)
+        connection = json.loads((own / "connection.json").read_text())
+        for authority in connection["certificateAuthorities"].values():
+            authority.pop("registrar", None)
+        write_atomically(folder / "connection.json", json.dumps(connection, indent=2) + "\n", mode=PRIVATE)
+        names = (store.organisation.msp_id, plan.consortium.channel, plan.consortium.chaincode)
+        write_participant_file(folder, *names, stores={}, store=str(blobs_folder(home, store)))
+        if not (folder / "msp").is_symlink():  # A copy would miss the renewals.
+            (folder / "msp").symlink_to(os.path.relpath(own / "msp", folder))

@@ -15,6 +15,8 @@ COPY deploy/prometheus deploy/prometheus
 # Every library is the one of uv.lock, by its hash. EXTRAS="--extra s3" leaves TensorFlow out, which is most of the image.
 ARG EXTRAS="--extra tff --extra web --extra s3"
 RUN UV_PROJECT_ENVIRONMENT=/opt/fabric-fl uv sync --frozen --no-dev --no-editable --compile-bytecode $EXTRAS
+# In an image that is built on this one, `pip install` must reach the Python that runs the jobs.
+RUN uv pip install --no-config --python /opt/fabric-fl pip==26.3.1
 
 FROM python:3.11-slim
 COPY --from=build /opt/fabric-fl /opt/fabric-fl

@@ -33,10 +33,17 @@ spec:
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       initContainers:
-        # The participant writes to its organisation's folder, but a Secret is read-only.
+        # Jobs write to the organisation's folder and to that of the assignments, but Secrets and ConfigMaps are read-only.
         - name: folder
           image: &image fabric-fl:0.5.0
-          command: ["/bin/sh", "-c", "mkdir -p /state/organisation && ln -sf /organisation/* /state/organisation"]
+          command:
+            - /bin/sh
+            - -ec
+            - |
+              mkdir -p /state/organisation /state/work
+              ln -sf /organisation/* /state/organisation
+              ln -sf /assignment-files/* /state/work
+              [ ! -e /pinned/pinned.block ] || cp -f /pinned/pinned.block /state/organisation
           resources: &resources
             requests: {cpu: "1", memory: 2Gi}
           securityContext: &least
@@ -45,14 +52,55 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: pinned-block, mountPath: /pinned, readOnly: true}
+            - {name: assignments, mountPath: /assignment-files, readOnly: true}
             - {name: state, mountPath: /state}
+        - name: store-profile
+          image: *image
+          command:
+            - python
+            - -c
+            - |
+              """Give the store, to which other companies connect, a profile without secrets and a link to only the blobs."""
+
+              import json
+              import os
+              from pathlib import Path
+
+              from hlf.profile import ConnectionProfile
+
+              profile = ConnectionProfile.load(os.environ["FABRIC_FL_PROFILE"])
+              own, folder, link = profile.participant, Path("/store-profile"), Path("/state").resolve() / ".served"
+              if "://" in own.store or link.parent not in Path(own.store).parents:
+                  raise SystemExit("The part `store` serves a folder in /state. Name one as `store` in participant.json.")
+              Path(own.store).mkdir(parents=True, exist_ok=True)
+              for path, target in ((link, Path(own.store).relative_to(link.parent)), (folder / "msp", "/identity")):
+                  path.unlink(missing_ok=True)
+                  path.symlink_to(target)
+              connection = json.loads(profile.file.read_text())
+              for authority in connection.get("certificateAuthorities", {}).values():
+                  authority.pop("registrar", None)
+              (folder / "connection.json").write_text(json.dumps(connection))
+              settings = {"schema": 1, "msp_id": own.msp_id, "channel": own.channel, "chaincode": own.chaincode, "stores": {}}
+              (folder / "participant.json").write_text(json.dumps(settings | {"private": "private", "store": "/blobs"}))
+          env:
+            - &profile {name: FABRIC_FL_PROFILE, value: /state/organisation}
+          resources: &small
+            requests: {cpu: 100m, memory: 128Mi}
+          securityContext: *least
+          volumeMounts:
+            - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: state, mountPath: /state}
+            - {name: store-profile, mountPath: /store-profile}
       containers:
         - name: participant
           image: *image
           command: ["fabric-fl", "participant", "serve"]
           args: ["--assignments=/assignments/assignments.yaml", "--monitor=0.0.0.0:9686"]
-          env: &environment
-            - {name: FABRIC_FL_PROFILE, value: /state/organisation}
+          env:
+            - *profile
+            - {name: KERAS_HOME, value: /state/cache/keras}
+            - {name: XDG_CACHE_HOME, value: /state/cache}
           ports:
             - {name: monitor, containerPort: 9686}
           startupProbe:
@@ -69,21 +117,24 @@ spec:
             - {name: data, mountPath: /data, readOnly: true}
             - {name: state, mountPath: /state}
             - {name: temporary, mountPath: /tmp}
-            - {name: assignments, mountPath: /assignments, readOnly: true}
+            - {name: assignments, mountPath: /assignment-files, readOnly: true}
+            - {name: state, mountPath: /assignments, subPath: work}
+            - {name: participant-shm, mountPath: /dev/shm}
         - name: store
           image: *image
           command: ["fabric-fl", "store", "serve"]
           args: ["--listen", "0.0.0.0:7053", "--tls-cert", "/tls/tls.crt", "--tls-key", "/tls/tls.key"]
-          env: *environment
+          env:
+            - {name: FABRIC_FL_PROFILE, value: /store-profile}
           ports:
             - {name: store, containerPort: 7053}
           readinessProbe: {tcpSocket: {port: store}, timeoutSeconds: 5}
-          resources:
-            requests: {cpu: 100m, memory: 128Mi}
+          resources: *small
           securityContext: *least
           volumeMounts:
-            - {name: organisation, mountPath: /organisation, readOnly: true}
-            - {name: state, mountPath: /state, readOnly: true}
+            - {name: store-profile, mountPath: /store-profile, readOnly: true}
+            - {name: store-identity, mountPath: /identity, readOnly: true}
+            - {name: state, mountPath: /blobs, subPath: .served, readOnly: true}
             - {name: store-tls, mountPath: /tls, readOnly: true}
       volumes:
         - name: organisation
@@ -101,6 +152,23 @@ spec:
           emptyDir: {}
         - name: assignments
           configMap: {name: org1-assignments}
+        - name: pinned-block # Only a guest has this file.
+          secret:
+            secretName: org1
+            optional: true
+            items:
+              - {key: pinned.block, path: pinned.block}
+        - name: participant-shm # The usual 64 MB are too few for a DataLoader with workers.
+          emptyDir: {medium: Memory}
+        - name: store-profile
+          emptyDir: {}
+        - name: store-identity
+          secret:
+            secretName: org1
+            defaultMode: 0440
+            items:
+              - {key: cert.pem, path: signcerts/cert.pem}
+              - {key: priv_sk, path: keystore/priv_sk}
         - name: store-tls
           secret: {secretName: org1-store, defaultMode: 0440}
   volumeClaimTemplates:

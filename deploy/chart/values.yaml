@@ -33,6 +33,7 @@ store:
   resources: {}
   service: {} # {type: LoadBalancer, port: 443, annotations: {}, loadBalancerSourceRanges: []}; by default ClusterIP, 7053
 contract:
+  image: "" # by default `image`. Name the present one here while you upgrade the jobs first.
   resources: {}
 
 # For all pods.

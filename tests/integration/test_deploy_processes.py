@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 from click.testing import CliRunner
 from manifests import ROOT, base, needs_helm, pod_templates, rendered
-from pod_stand_in import Pod
+from pod_stand_in import Pod, secret_of
 from waiting import wait_for
 
 from fabric_fl import Participant
@@ -36,15 +36,10 @@ def participant_pod(manifests, network, root):
     settings = json.loads(re.search(r"```json\n(.*?)```", PAGE, re.DOTALL)[1].replace('"/state', f'"{root}/state'))
     settings |= {"channel": network.channel, "stores": {"Org2MSP": str(network.organization("org2") / "blobs")}}
     sources = {name: each["data"] for (kind, name), each in manifests.items() if kind == "ConfigMap"}
-    sources["org1"] = {
-        "connection.json": (folder / "connection.json").read_text(),
-        "participant.json": json.dumps(settings),
-        "cert.pem": next(folder.glob("msp/signcerts/*")).read_text(),
-        "priv_sk": next(folder.glob("msp/keystore/*")).read_text(),
-    }
+    sources["org1"] = secret_of(folder) | {"participant.json": json.dumps(settings)}
     sources["org1-store"] = {"tls.crt": (tls / "server.crt").read_text(), "tls.key": (tls / "server.key").read_text()}
     pod = Pod(pod_templates(manifests)["org1-participant"], root, sources)
-    np.savez(root / "data" / "patients.npz", x=X, y=Y)
+    np.savez(pod.volume("data") / "patients.npz", x=X, y=Y)
     return pod
 
 
@@ -124,6 +119,30 @@ def test_the_organisations_folder_follows_its_secret(network, tmp_path):
         pod.update("org1", pod.sources["org1"] | {"cert.pem": "renewed"})
 
         assert pod.execute("participant", "sh", "-c", "cat $FABRIC_FL_PROFILE/msp/signcerts/cert.pem") == "renewed"
+
+
+def test_a_guests_pinned_block_arrives_in_its_folder(network, tmp_path):
+    with participant_pod(base(), network, tmp_path) as pod:
+        pod.update("org1", pod.sources["org1"] | {"pinned.block": "a block"})
+        pod.initialise()
+
+        assert pod.execute("participant", "sh", "-c", "cat $FABRIC_FL_PROFILE/pinned.block") == "a block"
+
+
+def test_the_store_gets_any_folder_of_blobs_but_no_secret_of_the_profile(network, tmp_path):
+    with participant_pod(base(), network, tmp_path) as pod:
+        secret = pod.sources["org1"]
+        settings = json.loads(secret["participant.json"])
+        settings |= {"store": "files", "store_options": {"Org2MSP": {"secret": "of a bucket"}}}
+        pod.update("org1", secret | {"participant.json": json.dumps(settings)})
+        pod.initialise()
+
+        pod.execute("participant", "sh", "-c", "touch $FABRIC_FL_PROFILE/files/blob")
+
+        assert pod.execute("store", "ls", "-A", "/blobs/") == "blob\n"
+        seen = pod.execute("store", "sh", "-c", "cat $FABRIC_FL_PROFILE/*.json")
+        assert "enrollSecret" in secret["connection.json"]
+        assert not re.search("enrollSecret|of a bucket", seen)
 
 
 def test_the_contracts_process_passes_its_probe(tmp_path):

@@ -52,6 +52,7 @@ store:
     annotations: {lb.example/scheme: tcp}
     loadBalancerSourceRanges: [192.0.2.0/24]
 contract:
+  image: registry.example/fabric-fl:0
   resources: {limits: {memory: 400Mi}}
 annotations: {owner.example/team: research}
 podAnnotations: {backup.example/volumes: state}

@@ -1,7 +1,7 @@
 """Run a pod's containers as plain processes, in place of a kubelet.
 
-A folder stands for the pod's file system, and free ports of the loopback interface for its ports. This shows that
-commands, paths, variables and probes fit together. It shows nothing of the image, the user or read-only mounts.
+For `Pod`, a folder stands for the pod's file system, and free ports of the loopback interface for its ports. This shows
+that commands, paths, variables and probes fit together. `PodInImage` also shows the image, the user and the mounts.
 """
 
 import os
@@ -18,10 +18,18 @@ from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 
 from guard import VARIABLE
+from images import Mount
 from manifests import containers
 from waiting import wait_for
 
 from hlf.osutil.ports import free_ports
+
+
+def secret_of(profile):
+    """Return the Secret that docs/kubernetes.md makes from an organisation's folder, without a guest's block."""
+    files = {name: profile / name for name in ("connection.json", "participant.json")}
+    files |= {"cert.pem": next(profile.glob("msp/signcerts/*")), "priv_sk": next(profile.glob("msp/keystore/*"))}
+    return {key: file.read_text() for key, file in files.items()}
 
 
 class Pod(ExitStack):
@@ -40,15 +48,14 @@ class Pod(ExitStack):
         ports = [port for each in self._containers.values() for port in each.get("ports", ())]
         self._free = dict(zip((port["containerPort"] for port in ports), free_ports(len(ports)), strict=True))
         self.ports = {port["name"]: self._free[port["containerPort"]] for port in ports}
-        self._mounts = {
-            mount["name"]: root / mount["mountPath"][1:]
-            for each in self._containers.values()
-            for mount in each["volumeMounts"]
-        }
-        for folder in self._mounts.values():
-            folder.mkdir(parents=True, exist_ok=True)
+        for volume in {mount["name"] for each in self._containers.values() for mount in each["volumeMounts"]}:
+            self.volume(volume).mkdir(parents=True, exist_ok=True)
         for name, content in sources.items():
             self.update(name, content)
+
+    def volume(self, name):
+        """Return the folder with a volume's files."""
+        return self.root / "volumes" / name
 
     def update(self, name, content):
         """Change a Secret or a ConfigMap as the kubelet does, by replacing the link `..data` above its files."""
@@ -56,11 +63,13 @@ class Pod(ExitStack):
             source = volume.get("secret") or volume.get("configMap") or {}
             if source.get("secretName", source.get("name")) != name:
                 continue
-            folder, version = self._mounts[volume["name"]], f"..{secrets.token_hex(4)}"
+            folder, version = self.volume(volume["name"]), f"..{secrets.token_hex(4)}"
             for item in source.get("items") or [{"key": key, "path": key} for key in content]:
-                file = folder / version / item["path"]
+                if item["key"] not in content and source.get("optional"):
+                    continue
+                file, data = folder / version / item["path"], content[item["key"]]
                 file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_text(content[item["key"]])
+                file.write_bytes(data.encode() if isinstance(data, str) else data)
                 top = Path(item["path"]).parts[0]
                 with suppress(FileExistsError):
                     (folder / top).symlink_to(f"..data/{top}")
@@ -119,23 +128,40 @@ class Pod(ExitStack):
             if kind in self._containers[name]:
                 wait_for(lambda kind=kind: self.passes(name, kind), 120)
 
-    def _call(self, name, command):
-        """Return the arguments of `subprocess`. Only paths in this container's mounts lead into the pod's folder."""
-        container = self._containers[name]
-        mounted = "|".join(mount["mountPath"] for mount in container["volumeMounts"])
+    def _mounts(self, name):
+        """Return a container's mounts. As the kubelet does, this follows a `subPath` that is a link in its volume."""
+        mounts = []
+        for mount in self._containers[name]["volumeMounts"]:
+            source = (self.volume(mount["name"]) / mount.get("subPath", "")).resolve()
+            assert source.is_relative_to(self.volume(mount["name"]).resolve())
+            source.mkdir(exist_ok=True)
+            mounts.append(Mount(source, mount["mountPath"], mount.get("readOnly", False)))
+        return mounts
 
-        def local(text):
-            text = re.sub(rf"(?<![^\s=])({mounted})\b", lambda match: f"{self.root}{match[1]}", text)
-            return re.sub(r"0\.0\.0\.0:(\d+)", lambda match: f"127.0.0.1:{self._free[int(match[1])]}", text)
-
+    def _variables(self, name):
         def value(variable):
             reference = variable.get("valueFrom", {}).get("secretKeyRef")
-            return self.sources[reference["name"]][reference["key"]] if reference else local(variable["value"])
+            return self.sources[reference["name"]][reference["key"]] if reference else variable["value"]
 
         # The guard of the tests finds processes by its variable.
-        environment = {VARIABLE: os.environ.get(VARIABLE, ""), "HOME": str(self.root / "tmp")}
-        environment |= {"PATH": f"{Path(sys.executable).parent}:{os.defpath}", "PYTHONUNBUFFERED": "1"}
-        environment |= {variable["name"]: value(variable) for variable in container.get("env", ())}
+        given = {variable["name"]: value(variable) for variable in self._containers[name].get("env", ())}
+        return {VARIABLE: os.environ.get(VARIABLE, "")} | given
+
+    def _call(self, name, command):
+        """Return the arguments of `subprocess`. Only paths in the pod's mounts lead into its folder."""
+        for source, target, _ in self._mounts(name):
+            if not (link := self.root / target[1:]).exists():
+                link.parent.mkdir(exist_ok=True)
+                link.symlink_to(source)
+        mounted = "|".join(mount["mountPath"] for each in self._containers.values() for mount in each["volumeMounts"])
+
+        def local(text):
+            text = re.sub(rf'(?<![^\s="])({mounted})\b', lambda match: f"{self.root}{match[1]}", text)
+            return re.sub(r"0\.0\.0\.0:(\d+)", lambda match: f"127.0.0.1:{self._free[int(match[1])]}", text)
+
+        environment = {"HOME": str(self.root / "tmp"), "PYTHONUNBUFFERED": "1"}
+        environment["PATH"] = f"{Path(sys.executable).parent}:{os.defpath}"
+        environment |= {variable: local(value) for variable, value in self._variables(name).items()}
         return {"args": [*map(local, command)], "env": environment, "cwd": self.root, "stdin": subprocess.DEVNULL}
 
     @staticmethod
@@ -143,3 +169,38 @@ class Pod(ExitStack):
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         process.wait()
+
+
+class PodInImage(Pod):
+    """A pod whose containers run in their images, with their user and their mounts.
+
+    Args:
+        images: The images by their tags.
+        machine: The test's machine whose network and host names the pod has.
+    """
+
+    def __init__(self, template, root, sources, images, machine):
+        super().__init__(template, root, sources)
+        self._images, self._in_network = images, machine.in_network
+        self._names = Mount(machine.folder / "hosts", "/etc/hosts", is_read_only=True)
+        for volume in (root / "volumes").iterdir():
+            os.chown(volume, 0, self._spec["securityContext"]["fsGroup"])
+            volume.chmod(0o2775)
+
+    def get(self, path, port, scheme):
+        return self.answer(path, port, scheme)[0]
+
+    def answer(self, path, port="monitor", scheme="HTTP"):
+        """Return the status and the text of an answer at one of the pod's ports; 0 if nothing listens."""
+        (number,) = (number for number, free in self._free.items() if free == self.ports[port])
+        ask = f"import urllib.request as r; print(r.urlopen('{scheme.lower()}://127.0.0.1:{number}{path}').read().decode())"
+        done = subprocess.run(
+            [*self._in_network, sys.executable, "-c", ask], env={}, capture_output=True, text=True, check=False
+        )
+        return 0 if done.returncode else 200, done.stdout
+
+    def _call(self, name, command):
+        user = "{runAsUser}:{runAsGroup}".format_map(self._spec["securityContext"])
+        image = self._images[self._containers[name]["image"]]
+        words = image.container(command, self._variables(name), [*self._mounts(name), self._names], user=user)
+        return {"args": [*self._in_network, *words], "stdin": subprocess.DEVNULL}

@@ -129,13 +129,17 @@ def test_each_value_arrives_where_kubernetes_reads_it():
     for name, part in {
         "folder": given,
         "participant": given,
+        "store-profile": given["store"],
         "store": given["store"],
         "contract": given["contract"],
     }.items():
-        assert (by_name[name]["image"], by_name[name]["imagePullPolicy"]) == (given["image"], "Always")
+        assert (by_name[name]["image"], by_name[name]["imagePullPolicy"]) == (
+            part.get("image", given["image"]),
+            "Always",
+        )
         assert by_name[name]["resources"] == part["resources"]
     for container in (by_name["participant"], by_name["store"]):
-        assert container["env"][1:] == [{"name": "SSL_CERT_FILE", "value": "/company-ca/ca.crt"}, *given["env"]]
+        assert container["env"][-2:] == [{"name": "SSL_CERT_FILE", "value": "/company-ca/ca.crt"}, *given["env"]]
         assert container["envFrom"] == given["envFrom"]
         assert {"name": "company-ca", "mountPath": "/company-ca", "readOnly": True} in container["volumeMounts"]
     authorities = {"name": "authorities", "items": [{"key": "bundle.pem", "path": "ca.crt"}]}
@@ -147,6 +151,29 @@ def test_each_value_arrives_where_kubernetes_reads_it():
     assert service["metadata"]["annotations"] == {"lb.example/scheme": "tcp"}
     assert (service["spec"]["type"], service["spec"]["ports"][0]["port"]) == ("LoadBalancer", 443)
     assert service["spec"]["loadBalancerSourceRanges"] == ["192.0.2.0/24"]
+
+
+@needs_helm
+def test_a_cache_and_shared_memory_in_the_values_replace_the_charts():
+    cache, memory = {"name": "XDG_CACHE_HOME", "value": "/models"}, {"name": "shm", "mountPath": "/dev/shm"}
+    values = {"env": [cache], "extraVolumeMounts": [memory], "extraVolumes": [{"name": "shm", "emptyDir": {}}]}
+
+    (pod,) = pod_templates(rendered({"assignments": "", **values})).values()
+
+    participant = containers(pod)["participant"]
+    assert [each for each in participant["env"] if each["name"] == cache["name"]] == [cache]
+    assert [each for each in participant["volumeMounts"] if each["mountPath"] == "/dev/shm"] == [memory]
+
+
+def test_the_store_mounts_only_its_profile_its_keys_and_the_blobs():
+    mounts = containers(pod_templates(base())["org1-participant"])["store"]["volumeMounts"]
+
+    assert {(each["name"], each.get("subPath"), each["readOnly"]) for each in mounts} == {
+        ("store-profile", None, True),
+        ("store-identity", None, True),
+        ("store-tls", None, True),
+        ("state", ".served", True),
+    }
 
 
 @needs_helm

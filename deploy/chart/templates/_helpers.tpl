@@ -43,9 +43,9 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end }}
 
-{{- /* What all containers of fabric-fl's image have in common. */ -}}
+{{- /* What all containers of fabric-fl's image have in common. Takes `Values`, and optionally another `image`. */ -}}
 {{- define "fabric-fl.container" -}}
-image: {{ .Values.image }}
+image: {{ .image | default .Values.image }}
 {{- include "fabric-fl.ifSet" (pick .Values "imagePullPolicy") }}
 {{ include "fabric-fl.leastPrivilege" . }}
 {{- end }}
@@ -65,10 +65,12 @@ resources: {{ toJson ((.).resources | default (dict "requests" (dict "cpu" "100m
 {{ toJson (.Values.run | default (list "cancer" "--data" "/data/patients.csv")) }}
 {{- end }}
 
-{{- /* The environment of the participant and the store. */ -}}
+{{- /* The environment of the participant or the store. Takes `Values`, and its `own` variables. */ -}}
 {{- define "fabric-fl.environment" -}}
 env:
-  - {name: FABRIC_FL_PROFILE, value: {{ if include "fabric-fl.isStanding" . }}/state{{ end }}/organisation}
+  {{- range .own }}
+  - {{ toJson . }}
+  {{- end }}
   {{- if .Values.companyCA }}
   - {name: SSL_CERT_FILE, value: /company-ca/ca.crt}
   {{- end }}

@@ -5,7 +5,7 @@ kind: Deployment
 {{ include "fabric-fl.workload" (dict "Values" .Values "name" "contract") }}
       containers:
         - name: contract
-          {{- include "fabric-fl.container" . | nindent 10 }}
+          {{- include "fabric-fl.container" (dict "Values" .Values "image" (.Values.contract).image) | nindent 10 }}
           command: ["fl-chaincode"]
           env:
             - name: CHAINCODE_ID

@@ -1,5 +1,15 @@
 {{- $organisation := .Values.organisation }}
 {{- $isStanding := include "fabric-fl.isStanding" . }}
+{{- $hasStore := has "store" .Values.parts }}
+{{- $profile := ternary "/organisation" "/state/organisation" (empty $isStanding) }}
+{{- $variables := list (dict "name" "FABRIC_FL_PROFILE" "value" $profile) }}
+{{- /* A cache or a /dev/shm in the user's values replaces ours: Kubernetes rejects two. */}}
+{{- range $name, $folder := ternary dict (dict "XDG_CACHE_HOME" "/state/cache" "KERAS_HOME" "/state/cache/keras") (empty $isStanding) }}
+{{- if not (contains (printf "\"name\":%q" $name) (toJson $.Values.env)) }}
+{{- $variables = append $variables (dict "name" $name "value" $folder) }}
+{{- end }}
+{{- end }}
+{{- $addsMemory := and $isStanding (not (contains "\"/dev/shm" (toJson .Values.extraVolumeMounts))) }}
 {{- $resources := .Values.resources | default (dict "requests" (dict "cpu" "1" "memory" "2Gi")) }}
 {{- if and $isStanding .Values.run }}
 {{- fail "`assignments` replaces `run`, but both are set. Remove `run`, or pass --set run=null." }}
@@ -9,18 +19,46 @@ kind: StatefulSet
 {{ include "fabric-fl.workload" (dict "Values" .Values "name" "participant" "security" (dict "fsGroupChangePolicy" "OnRootMismatch")) }}
       {{- if $isStanding }}
       shareProcessNamespace: true # The pod's first process then reaps the processes that ended jobs leave behind.
-      initContainers:
-        # The participant writes to its organisation's folder, but a Secret is read-only.
-        - name: folder
-          {{- include "fabric-fl.container" . | nindent 10 }}
-          command: ["/bin/sh", "-c", "mkdir -p /state/organisation && ln -sf /organisation/* /state/organisation"]
-          resources: {{ toJson $resources }}
-          volumeMounts:
-            - {name: organisation, mountPath: /organisation, readOnly: true}
-            - {name: state, mountPath: /state}
       {{- else }}
       terminationGracePeriodSeconds: 10 # The job can be killed at any moment, and continues where it stopped.
       {{- end }}
+      {{- if or $isStanding $hasStore }}
+      initContainers:
+      {{- end }}
+        {{- if $isStanding }}
+        # Jobs write to the organisation's folder and to that of the assignments, but Secrets and ConfigMaps are read-only.
+        - name: folder
+          {{- include "fabric-fl.container" . | nindent 10 }}
+          command:
+            - /bin/sh
+            - -ec
+            - |
+              mkdir -p /state/organisation /state/work
+              ln -sf /organisation/* /state/organisation
+              ln -sf /assignment-files/* /state/work
+              [ ! -e /pinned/pinned.block ] || cp -f /pinned/pinned.block /state/organisation
+          resources: {{ toJson $resources }}
+          volumeMounts:
+            - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: pinned-block, mountPath: /pinned, readOnly: true}
+            - {name: assignments, mountPath: /assignment-files, readOnly: true}
+            - {name: state, mountPath: /state}
+        {{- end }}
+        {{- if $hasStore }}
+        - name: store-profile
+          {{- include "fabric-fl.container" . | nindent 10 }}
+          command: [python, -c, {{ .Files.Get "files/store_profile.py" | toJson }}]
+          env:
+            - {name: FABRIC_FL_PROFILE, value: {{ $profile }}}
+          {{- include "fabric-fl.partResources" .Values.store | nindent 10 }}
+          volumeMounts:
+            - {name: organisation, mountPath: /organisation, readOnly: true}
+            - {name: state, mountPath: /state}
+            - {name: store-profile, mountPath: /store-profile}
+            {{- if .Values.companyCA }}
+            - {name: company-ca, mountPath: /company-ca, readOnly: true}
+            {{- end }}
+        {{- end }}
       containers:
         - name: participant
           {{- include "fabric-fl.container" . | nindent 10 }}
@@ -45,7 +83,7 @@ kind: StatefulSet
           command: ["/bin/sh", "-c", 'fabric-fl participant run --wait "$@" && exec sleep infinity', "participant"]
           args: {{ include "fabric-fl.run" . }}
           {{- end }}
-          {{- include "fabric-fl.environment" . | nindent 10 }}
+          {{- include "fabric-fl.environment" (dict "Values" .Values "own" $variables) | nindent 10 }}
           resources: {{ toJson $resources }}
           volumeMounts:
             - {name: organisation, mountPath: /organisation, readOnly: true}
@@ -55,7 +93,11 @@ kind: StatefulSet
             - {name: state, mountPath: /state}
             - {name: temporary, mountPath: /tmp}
             {{- if $isStanding }}
-            - {name: assignments, mountPath: /assignments, readOnly: true} # With a subPath, changes would not arrive.
+            - {name: assignments, mountPath: /assignment-files, readOnly: true} # With a subPath, changes would not arrive.
+            - {name: state, mountPath: /assignments, subPath: work}
+            {{- end }}
+            {{- if $addsMemory }}
+            - {name: participant-shm, mountPath: /dev/shm}
             {{- end }}
             {{- if .Values.monitorCertificate }}
             - {name: monitor-tls, mountPath: /monitor-tls, readOnly: true}
@@ -66,7 +108,7 @@ kind: StatefulSet
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
-        {{- if has "store" .Values.parts }}
+        {{- if $hasStore }}
         - name: store
           {{- include "fabric-fl.container" . | nindent 10 }}
           command: ["fabric-fl", "store", "serve"]
@@ -75,11 +117,12 @@ kind: StatefulSet
             - {name: store, containerPort: 7053}
           # It listens only after the peer has listed the members, so a liveness probe would restart it during outages.
           readinessProbe: {tcpSocket: {port: store}, timeoutSeconds: 5}
-          {{- include "fabric-fl.environment" . | nindent 10 }}
+          {{- include "fabric-fl.environment" (dict "Values" .Values "own" (list (dict "name" "FABRIC_FL_PROFILE" "value" "/store-profile"))) | nindent 10 }}
           {{- include "fabric-fl.partResources" .Values.store | nindent 10 }}
           volumeMounts:
-            - {name: organisation, mountPath: /organisation, readOnly: true}
-            - {name: state, mountPath: /state, readOnly: true}
+            - {name: store-profile, mountPath: /store-profile, readOnly: true}
+            - {name: store-identity, mountPath: /identity, readOnly: true}
+            - {name: state, mountPath: /blobs, subPath: .served, readOnly: true}
             - {name: store-tls, mountPath: /tls, readOnly: true}
             {{- if .Values.companyCA }}
             - {name: company-ca, mountPath: /company-ca, readOnly: true}
@@ -114,6 +157,16 @@ kind: StatefulSet
         {{- if $isStanding }}
         - name: assignments
           configMap: {name: {{ $organisation }}-assignments}
+        - name: pinned-block # Only a guest has this file.
+          secret:
+            secretName: {{ $organisation }}
+            optional: true
+            items:
+              - {key: pinned.block, path: pinned.block}
+        {{- end }}
+        {{- if $addsMemory }}
+        - name: participant-shm # The usual 64 MB are too few for a DataLoader with workers.
+          emptyDir: {medium: Memory}
         {{- end }}
         {{- with .Values.monitorCertificate }}
         - name: monitor-tls
@@ -126,7 +179,16 @@ kind: StatefulSet
             items:
               - {key: {{ .key | default "ca.crt" | quote }}, path: ca.crt}
         {{- end }}
-        {{- if has "store" .Values.parts }}
+        {{- if $hasStore }}
+        - name: store-profile
+          emptyDir: {}
+        - name: store-identity
+          secret:
+            secretName: {{ $organisation }}
+            defaultMode: 0440
+            items:
+              - {key: cert.pem, path: signcerts/cert.pem}
+              - {key: priv_sk, path: keystore/priv_sk}
         - name: store-tls
           secret: {secretName: {{ $organisation }}-store, defaultMode: 0440}
         {{- end }}

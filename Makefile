@@ -21,7 +21,7 @@ LIBRARY_PYTEST := $(KEEP_BYTECODE) TFF_PYTHON=$(abspath $(BIN))/python $(LIBRARI
 LIBRARY_TESTS := $(LIBRARY_PYTEST) tests/libraries
 
 .DEFAULT_GOAL := help
-.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-oldest-flower test-all test-durations test-fabric chaos soak bench bench-scores bench-guard bench-problems docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
+.PHONY: help python demo demo-plain demo-masked check check-changed test test-core test-rest test-libraries test-oldest-flower test-all test-durations test-fabric test-deployment chaos soak bench bench-scores bench-guard bench-problems docs lint lint-libraries network-up network-down network-status clean quick-tests tff-platform
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-18s %s\n", $$1, $$2 }' Makefile
@@ -72,6 +72,9 @@ test-durations: $(STAMP) ## run every test, and keep each file's duration in tes
 
 test-fabric: $(STAMP) ## the tests on Hyperledger Fabric, recorded in docs/compatibility.json; needs Fabric's programs
 	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py
+
+test-deployment: $(STAMP) ## the units under a real systemd, and the images' contents, recorded in docs/compatibility.json; needs root
+	@$(KEEP_BYTECODE) $(BIN)/python tests/compatibility.py --deployment
 
 chaos: $(STAMP) ## kill each process of a Fabric network in turn during a task; writes the table in bench/README.md
 	@$(KEEP_BYTECODE) $(BIN)/python tests/chaos.py

@@ -4,6 +4,8 @@ That file keeps the last run on each minor version of Fabric; FABRIC_BIN leads t
 table is made from it, so it names the commit and every check. `python tests/compatibility.py SUITE…` runs some suites.
 Each run records the digest of the contract that it tested. When the contract changes, the README must say that its runs
 are of an earlier one: `python tests/compatibility.py --readme` writes that.
+
+With --deployment, it runs the units and the images instead, and records that in the same file: `make test-deployment`.
 """
 
 from __future__ import annotations
@@ -21,9 +23,11 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent
-sys.path.insert(0, str(ROOT / "tests" / "support"))
+sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("support", "integration")]
 
 from fabric_programs import MISSING  # noqa: E402 -- after its directory is known
+from hosts import missing_for_hosts  # noqa: E402
+from images import KEPT_VARIABLE, available_images  # noqa: E402
 
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program  # noqa: E402
 from fabric_fl.network.fabric.tools import Tools  # noqa: E402
@@ -47,6 +51,10 @@ SUITES = {
         ["tests", "--ignore=tests/conformance", "-m", "fabric", "@tests/side_by_side"],
     ),
 }
+DEPLOYMENT = [
+    *("-o", "pythonpath=tests/support tests/integration", "-o", "python_files=*_cases.py"),
+    *("tests/integration/test_year_fabric.py", "tests/deployment", "@tests/side_by_side"),
+]
 
 
 def main() -> int:
@@ -60,6 +68,8 @@ def main() -> int:
     if sys.argv[1:] == ["--table"]:
         print(table(json.loads(RECORD.read_text())), end="")
         return 0
+    if sys.argv[1:] == ["--deployment"]:
+        return deployment()
     if MISSING:
         print(
             f"make test-fabric: {', '.join(MISSING)} not found on PATH or in FABRIC_BIN, and this is about them.",
@@ -71,13 +81,28 @@ def main() -> int:
         print(f"no suite is named {', '.join(unknown)}; there are {', '.join([*SUITES, DEMO])}", file=sys.stderr)
         return 2
     run = made(asked)
-    before = json.loads(RECORD.read_text())["runs"] if RECORD.exists() else {}
+    before = json.loads(RECORD.read_text())["runs"]
     minor = ".".join(run["versions"]["Hyperledger Fabric"].split(".")[:2])
-    record = {"schema": SCHEMA, "runs": dict(sorted({**before, minor: run}.items()))}
-    RECORD.parent.mkdir(exist_ok=True)
+    return write({"runs": dict(sorted({**before, minor: run}.items()))}, run["checks"])
+
+
+def deployment() -> int:
+    """Run the units under systemd and the images' contents, record that, and return the process's exit code."""
+    if missing := [*missing_for_hosts(), *["Fabric's programs on PATH or in FABRIC_BIN"] * bool(MISSING)]:
+        print(f"make test-deployment needs {', '.join(missing)}.", file=sys.stderr)
+        return 2
+    before = tree()
+    with available_images() as images, tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+        images.sdk()  # All files of tests need it, and they run side by side.
+        checks = suite("deployment", {KEPT_VARIABLE: str(images.folder)}, DEPLOYMENT, Path(folder) / "report.xml")
+    return write({"deployment": described(before, checks)}, checks)
+
+
+def write(changes: dict[str, Any], checks: list[dict]) -> int:
+    """Change the record and the README, print the checks that did not pass, and return the process's exit code."""
+    record = json.loads(RECORD.read_text()) | {"schema": SCHEMA} | changes
     RECORD.write_text(json.dumps(record, indent=1) + "\n")
     README.write_text(with_table(README.read_text(), table(record)))
-    checks = run["checks"]
     for check in checks:
         if check["outcome"] != "passed":
             why = f" ({check['reason']})" if "reason" in check else ""
@@ -101,16 +126,20 @@ def made(asked: list[str]) -> dict[str, Any]:
             equal = bool(demos["devnet"]) and demos["devnet"] == demos["fabric"]
             checks.append({"suite": DEMO, "check": "the same digests on both engines", "outcome": outcome(equal)})
     compared = {"numpy task": digests(checks), DEMO: demos}
+    kept = {"contract": contract, "digests": {name: digests for name, digests in compared.items() if digests}}
+    return kept | described(before, checks)
+
+
+def described(before: tuple[str, str], checks: list[dict]) -> dict[str, Any]:
+    """Return the record of a run's checks, given the `tree` at its start."""
     return {
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "commit": before[0],
-        "contract": contract,
         # also when somebody changed or committed something while this ran
         "uncommitted_changes": bool(before[1]) or tree() != before,
         "versions": versions(),
         "machine": f"{platform.system()} {platform.machine()}, {os.cpu_count()} cores",
         "summary": summary(checks),
-        "digests": {name: digests for name, digests in compared.items() if digests},
         "checks": checks,
     }
 
@@ -171,6 +200,11 @@ def table(record: dict[str, Any]) -> str:
     rows.append(
         "| Downloading Fabric | from a mirror; not from the official host | Linux and macOS, x86-64 and ARM64 |"
     )
+    if run := record.get("deployment"):
+        failed = sum(check["outcome"] != "passed" for check in run["checks"])
+        tested = "a real systemd, and the images' contents; no Docker engine or kubelet"
+        verdict = f". **{failed} of {len(run['checks'])} checks did not pass**" if failed else ""
+        rows.append(f"| Deployment | {tested}{verdict} | systemd, Docker Compose and Kubernetes |")
     failures = [line for run in runs for line in said(run)]
     return "\n".join(
         [

@@ -18,6 +18,7 @@ from xdist.scheduler import LoadScopeScheduling
 from fabric_fl.pytest_plugin import sigterm_interrupts
 
 if TYPE_CHECKING:
+    from images import Images
     from organisations import Consortium
 
     from fabric_fl.aggregation import AggregationWorker
@@ -83,6 +84,15 @@ def nothing_starts(request: pytest.FixtureRequest) -> bool:
 def _what_tests_started_is_ended_however_they_end(request: pytest.FixtureRequest) -> Iterator[None]:
     with nullcontext() if nothing_starts(request) else guarded(), sigterm_interrupts():
         yield
+
+
+@pytest.fixture(scope="session")
+def images() -> Iterator[Images]:
+    """Debian and the images on top of it, each built when a test first needs it. This needs root."""
+    from images import available_images
+
+    with available_images() as available:
+        yield available
 
 
 @pytest.fixture(scope="module")

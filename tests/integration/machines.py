@@ -30,6 +30,15 @@ class Machine:
         self._keeper = keeper
         self._switch = switch
 
+    @property
+    def network_namespace(self) -> str:
+        return f"/proc/{self._keeper}/ns/net"
+
+    @property
+    def in_network(self) -> list[str]:
+        """The words that run a program in this machine's network, but with the caller's files."""
+        return ["nsenter", f"--net={self.network_namespace}"]
+
     def command(self, *arguments: str) -> list[str]:
         """Return what runs a program on this machine, in its directory."""
         inside = ["nsenter", "--target", str(self._keeper), "--net", "--mount", "--"]

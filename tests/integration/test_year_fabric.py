@@ -1,7 +1,8 @@
 """A year of five sites on Hyperledger Fabric, in network namespaces, with certificates that last seven minutes.
 
-The sites run the commands of docs/companies.md and docs/operations.md, and their services start every job. A script
-stands in for systemd. The tests build on each other, in the order of this file.
+The sites run the commands of docs/companies.md and docs/operations.md, and their services start every job. They are
+hosts with a real systemd if this machine can run those; otherwise a script stands in for it. The tests build on each
+other, in the order of this file.
 """
 
 from __future__ import annotations
@@ -12,18 +13,23 @@ import re
 import shlex
 import shutil
 import signal
-import sys
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 
 import pytest
 from companies import FOUNDERS, Companies, Company
 from fabric_programs import needs_fabric
 from guard import VARIABLE
+from hosts import Host, hosts, missing_for_hosts
+from images import SDK, scratch_folder
 from machines import machines, why_not
+from manifests import pod_templates, rendered
 from operators_page import blocks
-from standing import assign, write_data
+from pod_stand_in import PodInImage, secret_of
+from standing import assign, creating, write_data
 from waiting import wait_for
 
 import fl_chaincode
@@ -41,35 +47,52 @@ TESTS = Path(__file__).parents[1]
 OWN = "--profile .network/$ORG"
 NEWCOMER, GUEST = "org4", "org5"
 EVERYBODY = (*FOUNDERS, NEWCOMER, GUEST)
+POD = "pod"
+HAS_HOSTS = not missing_for_hosts()
 MASKED = {"masking": {"groups": 1}}
 STAND_INS = {
     "install": 'cp "$3" "$HOME/unit"',
-    "systemctl": f"""[ "$1" = restart ] || exit 0
+    "systemctl": f"""[ "$1" != show ] || printf 'ActiveState=active\\nMainPID=%s\\n' "$(cat "$HOME/pid")"
+[ "$1" = restart ] || exit 0
 cd "$(sed -n 's/^WorkingDirectory=//p' "$HOME/unit")"
 eval "set -- $(sed -n 's/^ExecStart=//p' "$HOME/unit")"
 env -i PATH=/usr/bin:/bin TMPDIR="${{TMPDIR:-/tmp}}" PYTHONPATH="$PYTHONPATH" {VARIABLE}="${VARIABLE}" "$@" \\
-    >> "$HOME/journal" 2>&1 < /dev/null &""",
+    >> "$HOME/journal" 2>&1 < /dev/null &
+echo $! > "$HOME/pid\"""",
 }
 
 
 @pytest.fixture(scope="module")
-def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
+def places(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict]:
+    """The sites' hosts or machines, and a machine for the guest's pod."""
+    names = [f"node.{name}.example" for name in EVERYBODY]
+    if HAS_HOSTS:
+        running = hosts(request.getfixturevalue("images").sdk(), names, [POD])
+    else:
+        running = machines(tmp_path_factory.mktemp("m"), [*names, POD])
+    with running as made:
+        yield dict(zip((*EVERYBODY, POD), made, strict=True))
+
+
+@pytest.fixture(scope="module")
+def sites(places: dict, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
     programs = tmp_path_factory.mktemp("bin")
     for name, script in STAND_INS.items():
         (programs / name).write_text(f"#!/bin/sh\n{script}\n")
         (programs / name).chmod(0o755)
+    made = Companies({name: Company(name, places[name]) for name in EVERYBODY})
     with ExitStack() as stack:
-        hosts = stack.enter_context(machines(tmp_path_factory.mktemp("m"), [f"node.{n}.example" for n in EVERYBODY]))
-        made = Companies({name: Company(name, host) for name, host in zip(EVERYBODY, hosts, strict=True)})
         for site in made.values():
             site.variables |= {
                 "HOME": str(site.machine.folder),
                 "XDG_STATE_HOME": "",
-                "PATH": f"{programs}:{site.environment['PATH']}",
+                "PATH": f"{programs}:{site.environment['PATH']}",  # Hosts ignore it.
                 "PYTHONPATH": os.pathsep.join(filter(None, [f"{site.machine.folder}/lib", os.getenv("PYTHONPATH")])),
                 "FABRIC_FL_CERTIFICATE_MINUTES": "7",
+                "OMP_NUM_THREADS": "1",
             }
-            stack.callback(site.shell, "fabric-fl network down", check=False)
+            if not HAS_HOSTS:
+                stack.callback(site.shell, "fabric-fl network down", check=False)
             stack.callback(site.end_jobs)
         yield made
 
@@ -98,8 +121,10 @@ def agree_to_tasks(site: Company) -> None:
 
 def create(site: Company, task: str, trainers: tuple[str, ...], **fields: object) -> None:
     fields |= {"trainers": [f"Org{name[-1]}MSP" for name in trainers], "min_updates": len(trainers)}
-    program = f"import standing; standing.create('.network/{site.name}', {task!r}, **{fields!r})"
-    site.shell(f"PYTHONPATH={TESTS / 'support'}:$PYTHONPATH {sys.executable} -c {shlex.quote(program)}")
+    command = creating(f".network/{site.name}", task, **fields)
+    if site.shell(command, check=False).returncode:  # A renewal may be restarting the peer.
+        query(site, "consortium:Read")
+        site.shell(f"fabric-fl task show {task} {OWN} || {command}")
 
 
 def ask(site: Company, command: str) -> dict:
@@ -124,11 +149,21 @@ def await_model(site: Company, task: str, number: int) -> dict:
 
 
 def cut_power(site: Company) -> None:
+    if isinstance(site.machine, Host):
+        site.machine.cut_power()
+        return
     home = Home.at(site.machine.folder / ".network")
     while processes := orphans.find(home):
         for process in processes:
             with suppress(ProcessLookupError):
                 os.kill(process, signal.SIGKILL)
+
+
+def boot(site: Company) -> None:
+    if isinstance(site.machine, Host):
+        site.machine.boot()
+    else:
+        site.shell("systemctl restart fabric-fl.service")
 
 
 def await_clean_doctor(site: Company) -> None:
@@ -151,6 +186,13 @@ def test_three_companies_found_a_network_with_at_most_12_commands_and_4_files(si
     assert [each["member"] for each in ask(sites["org3"], "orderer list")] == list(FOUNDERS)
 
 
+def test_the_other_companies_reach_three_ports_and_not_the_ca(sites: Companies) -> None:
+    ask = "for port in 7050 7051 7052 7053 7054; do (: <>/dev/tcp/node.%s.example/$port) && echo $port; done; true"
+
+    for name in ("org1", "org2"):
+        wait_for(lambda name=name: sites["org3"].shell(ask % name).stdout.split() == ["7050", "7051", "7053"])
+
+
 def test_the_services_take_part_in_a_task_and_continue_it_after_a_power_cut(sites: Companies) -> None:
     org1 = sites["org1"]
     create(org1, "first", FOUNDERS, rounds=12)
@@ -159,7 +201,7 @@ def test_the_services_take_part_in_a_task_and_continue_it_after_a_power_cut(site
     for name in FOUNDERS:
         cut_power(sites[name])
     for name in FOUNDERS:
-        sites[name].shell("systemctl restart fabric-fl.service")
+        boot(sites[name])
 
     assert await_model(org1, "first", 12)["included"] == ["Org1MSP", "Org2MSP", "Org3MSP"]
 
@@ -180,6 +222,8 @@ def test_a_site_that_loses_its_disk_during_a_masked_task_is_restored_and_finishe
     org3.shell(printed("network backup"))
     lost_at = await_model(org1, "masked", query(org1, "models:Latest", "masked")["j"] + 2)["j"]
     cut_power(org3)
+    if isinstance(org3.machine, Host):
+        org3.machine.reinstall()
     org3.shell("rm -rf .network network .local unit")
     assert lost_at < 23
 
@@ -200,6 +244,46 @@ def test_a_guest_joins_and_its_service_takes_part(sites: Companies) -> None:
 
     assert "Org5MSP" in await_model(sites["org1"], "guest", 2)["included"]
     assert [each["name"] for each in guest.status()["processes"]] == ["participant-org5", "renewal"]
+
+
+@pytest.mark.skipif(not HAS_HOSTS, reason="`make test-deployment` runs the guest in a pod")
+def test_in_a_pod_the_guest_needs_its_pinned_block_for_a_masked_task(sites: Companies, places: dict, images) -> None:
+    guest, machine = profile(sites[GUEST]), places[POD]
+    operator = places["org3"].machine.address
+    machine.run("sh", "-ec", f"ip rule add ipproto tcp dport 7050-7051 prohibit; ip rule add to {operator} table main")
+    assign(guest)  # Its service goes on renewing its certificate.
+    rule = {"data": "../data/data.npz", "creators": ["Org1MSP"], "privacy": "masked"}
+    assigned = {"assignments.yaml": json.dumps({"schema": 1, "assignments": [rule]})}
+    (template,) = pod_templates(rendered({"image": SDK, "organisation": GUEST, "assignments": ""})).values()
+
+    with scratch_folder() as root, PodInImage(template, root, {"org5-assignments": assigned}, images, machine) as pod:
+
+        def renew_secret(**further: bytes) -> None:
+            pod.update(GUEST, secret_of(guest) | further)
+            time.sleep(1)
+
+        doctor = partial(pod.execute, "participant", "sh", "-c", "fabric-fl doctor || true")
+        shutil.copy(guest / "data.npz", pod.volume("data"))
+        renew_secret()
+        pod.initialise()
+        pod.start("participant")
+        # With the model of the founders' masked task, the two sums would reveal the guest's update.
+        create(sites["org1"], "pod", (*FOUNDERS, GUEST), hidden=3, **MASKED)
+        wait_for(lambda: renew_secret() or '"jobs":"stalled"' in pod.answer("/healthz")[1], 400)
+        said = wait_for(lambda: renew_secret() or ("problem  jobs" in (text := doctor()) and text), 300)
+        assert "has no pinned.block" in pod.log("participant")
+        assert "warning  pinned certificates: Org5MSP uses the peer of Org3MSP" in said
+        assert re.search(r"the job for pod holds up round \d, because it cannot get on", said), said
+        assert "approved" not in said
+
+        assert pod.stop("participant") == 0
+        renew_secret(**{"pinned.block": (guest / "pinned.block").read_bytes()})
+        pod.initialise()
+        pod.start("participant")
+
+        wait_for(lambda: renew_secret() or "The job for pod has ended." in pod.log("participant"), 400)
+        assert len(await_model(sites["org1"], "pod", 2)["included"]) == 4
+    agree_to_tasks(sites[GUEST])
 
 
 def test_the_companies_upgrade_one_after_the_other(sites: Companies) -> None:
@@ -232,7 +316,7 @@ def test_the_founder_leaves_after_a_newcomer_has_added_an_orderer(sites: Compani
 
 
 def test_in_the_end_doctor_is_clean_every_task_has_ended_and_the_audit_holds(sites: Companies) -> None:
-    org2, tasks = sites["org2"], ["first", "guest", "last", "masked"]
+    org2, tasks = sites["org2"], ["first", "guest", "last", "masked", *["pod"] * HAS_HOSTS]
     for name in EVERYBODY[1:]:
         await_clean_doctor(sites[name])
 

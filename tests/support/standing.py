@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import shlex
 import subprocess
 import sys
 from contextlib import contextmanager
@@ -25,6 +26,7 @@ from hlf.osutil.ports import free_ports
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 SERVICE = [sys.executable, "-m", "fabric_fl.network.systemd"]
 ENTRY = "{data: data.npz, creators: [Org1MSP], privacy: plain}"
+_FIELDS = {"rounds": 2, "budget": 0, "patience_s": 600}
 
 
 def write_data(file: Path, seed: int = 1) -> None:
@@ -38,9 +40,17 @@ def assign(profile: Path, *entries: str) -> None:
     (profile / "new.yaml").replace(profile / "assignments.yaml")
 
 
+def creating(profile: str, name: str, hidden: int = 4, **fields: object) -> str:
+    """Return the shell command that does what `create` does, on a machine that has only fabric-fl."""
+    program = "import fabric_fl as fl\nfrom fabric_fl.learning import describe_mlp\n"
+    program += f"with fl.connect({profile!r}) as me:\n"
+    program += f"    me.create_task({name!r}, describe_mlp([2, {hidden}, 1], seed=1), **{_FIELDS | fields!r})"
+    return f"python -c {shlex.quote(program)}"
+
+
 def create(profile: Path, name: str, **fields: object) -> None:
     with fabric_fl.connect(profile) as me:
-        me.create_task(name, describe_mlp([2, 4, 1], seed=1), **{"rounds": 2, "budget": 0, "patience_s": 600} | fields)
+        me.create_task(name, describe_mlp([2, 4, 1], seed=1), **_FIELDS | fields)
 
 
 def get(port: int, path: str, host: str = "127.0.0.1", **headers: str) -> tuple[int, str]:

@@ -26,6 +26,24 @@ def test_without_fabrics_programs_the_target_fails_with_one_sentence():
     )
 
 
+def test_the_deployments_tests_name_all_that_is_missing_in_one_line(monkeypatch, capsys):
+    monkeypatch.setattr("os.getuid", lambda: 1000)
+    monkeypatch.setattr("shutil.which", lambda name, path: name in ("ip", "helm"))
+    monkeypatch.setattr(compatibility, "MISSING", [])
+
+    assert compatibility.deployment() == 2
+    assert (
+        capsys.readouterr().err
+        == "make test-deployment needs root, Debian's debootstrap, Debian's systemd-container.\n"
+    )
+
+
+def test_the_table_says_if_a_check_of_the_deployment_has_not_passed():
+    checks = [{"outcome": "passed"}, {"outcome": "skipped"}]
+
+    assert "**1 of 2 checks did not pass**" in compatibility.table({"runs": {}, "deployment": {"checks": checks}})
+
+
 @pytest.mark.parametrize(
     ("inside", "record"),
     [

@@ -109,6 +109,19 @@ def test_fedprox_pulls_towards_the_rounds_weights_and_must_be_used(tmp_path):
         prox.update((X, Y), model=line, fit=lambda net, job: None)
 
 
+def test_the_penalty_follows_a_module_that_fit_moves_to_another_device(tmp_path, monkeypatch):
+    def moving(net, job):
+        net.to("meta")
+        raise LookupError(job.penalty().device.type)
+
+    # On the way to a GPU, parameters keep their identity. On the way to the device meta, they need this setting.
+    monkeypatch.setattr(torch.__future__, "_swap_module_params_on_conversion", True)
+    task = OwnTask(tmp_path, nn.Linear(4, 2), training={"algorithm": "fedprox", "mu": 2})
+
+    with pytest.raises(LookupError, match="meta"):
+        task.update((X, Y), model=nn.Linear(4, 2), fit=moving)
+
+
 def descent(times=1, optimizer=torch.optim.SGD, on_copy=False, rate=1, **settings):
     """Return a `fit` that takes `times` as many steps on all its records as the task implies."""
 

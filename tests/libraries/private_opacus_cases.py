@@ -93,7 +93,7 @@ def test_each_step_adds_noise_to_the_sum_of_clipped_gradients(tmp_path, caplog, 
 
 
 @pytest.mark.usefixtures("constant_noise")
-@pytest.mark.parametrize("memory", [1 << 28, 1], ids=["whole", "divided"])
+@pytest.mark.parametrize("memory", [1 << 28, 5 * 23 * 4], ids=["whole", "divided"])
 def test_an_empty_sample_gets_only_noise_and_the_number_of_batches_is_fixed(tmp_path, monkeypatch, memory):
     samples, sizes = [[3], [], range(20), [0, 29]], []
     drawn = iter(samples)
@@ -104,7 +104,7 @@ def test_an_empty_sample_gets_only_noise_and_the_number_of_batches_is_fixed(tmp_
         network(),
         purpose="care",
         privacy={"noise": 1, "clip": 0.5, "batches": 2},
-        training={"epochs": 2, "batch_size": 5},
+        training={"epochs": 2},
     )
 
     def counting(net, job):
@@ -116,7 +116,7 @@ def test_an_empty_sample_gets_only_noise_and_the_number_of_batches_is_fixed(tmp_
     assert task.update((X, Y), model=network, fit=counting).delta.flat() == pytest.approx(
         by_hand(samples, 15), abs=1e-6
     )
-    assert sizes == ([4, 1, 1, 20, 2] if memory > 1 else [12, 1, 1, 1, 1, 1, 1, 7, 7, 6, 1, 1, 1])
+    assert sizes == ([4, 1, 1, 20, 2] if memory == 1 << 28 else [12, 1, 1, 1, 1, 1, 1, 7, 7, 6, 1, 1, 1])
 
 
 def test_no_seed_decides_the_batches_or_the_noise(tmp_path):

@@ -53,6 +53,8 @@ class Penalty:
     def __call__(self) -> Any:
         """Return the term for the weights as they are now."""
         self._calls += 1
+        # `fit` may have moved the module to another device.
+        self._terms = [(now, first.to(now.device), correction.to(now.device)) for now, first, correction in self._terms]
         return sum(
             ((now - first) * (self._task.mu / 2 * (now - first) - correction)).sum()
             for now, first, correction in self._terms

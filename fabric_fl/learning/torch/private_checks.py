@@ -1,4 +1,4 @@
-"""Reject the modules, optimizers and losses that would break the guarantee of DP-SGD in a user's PyTorch loop.
+"""Reject the modules and optimizers that would break the guarantee of DP-SGD in a user's PyTorch loop.
 
 The loop calls `job.private`, which clips each record's gradient with Opacus and adds noise. That protects a record only
 if it affects no other record's gradient, and if no gradient reaches the weights without noise.
@@ -6,8 +6,6 @@ if it affects no other record's gradient, and if no gradient reaches the weights
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -53,7 +51,7 @@ def require_opacus(net: Any) -> None:
             raise ModelError(
                 f"the layer {name} has fewer than 32 bits, in which gradients cannot be clipped exactly",
                 code="FL-PRIVACY-TRAINER",
-                remedy="Keep the trained weights in float32. Frozen ones may have any type.",
+                remedy="Keep every layer from the first trained one on in float32.",
             )
 
 
@@ -78,33 +76,14 @@ def note_private_state(optimizer: Any) -> None:
     _PRIVATE_STATES[optimizer] = _checksums_of_state(optimizer)
 
 
-@contextmanager
-def rejecting_weighted_means(is_training: Callable[[], bool]) -> Iterator[None]:
-    """Raise TrainerError if the block trains with a cross-entropy whose divisor depends on the batch's labels.
-
-    With class weights or ignored labels, PyTorch divides by their total. One record then rescales the gradients of all
-    the others, so clipping its own does not bound its influence.
-    """
-    functions = (torch.nn.functional.cross_entropy, torch.nn.functional.nll_loss)
-
-    def check(_mode: Any, function: Any, _types: Any, args: Any = (), kwargs: Any = None) -> Any:
-        kwargs = kwargs or {}
-        if function in functions and is_training() and args[0].requires_grad and _is_weighted_mean(args[1], **kwargs):
-            raise TrainerError(
-                "the loss is a mean with class weights or ignored labels, in which one record rescales all others",
-                remedy='Compute it with `reduction="none"`, sum it for each record, and take the plain mean of the '
-                "records. Nothing was sent.",
-            )
-        return function(*args, **kwargs)
-
-    # A `TorchFunctionMode` intercepts every PyTorch call. The class is made here, because PyTorch is imported lazily.
-    with type("LossCheck", (torch.overrides.TorchFunctionMode,), {"__torch_function__": check})():
-        yield
-
-
-def _is_weighted_mean(labels: Any, *, weight: Any, ignore_index: int, reduction: str, **_: Any) -> bool:
-    is_weighted = weight is not None or bool((labels == ignore_index).any())
-    return reduction == "mean" and not labels.is_floating_point() and is_weighted
+def loop_error(message: str) -> TrainerError:
+    """Return the error for a loop that does not take the steps of `job.private` as they are meant."""
+    return TrainerError(
+        message,
+        remedy="Write `optimizer, batches = job.private(net, optimizer, job.data)` once in `fit`. For each of these "
+        "batches, call `backward` once and then `optimizer.step()`, and change no weight in any other way. Nothing was "
+        "sent.",
+    )
 
 
 def _checksums_of_state(optimizer: Any) -> list[int]:

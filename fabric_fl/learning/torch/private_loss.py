@@ -1,0 +1,244 @@
+"""Check that the loss of a `job.private` loop is the mean of its records' own losses, computed with 32 bits or more.
+
+Opacus multiplies the gradients of a batch by its size n, to undo the mean. If the loss has not divided by exactly n, or
+if a record's loss depends on the others, one record changes the gradients of all. Clipping its own then does not bound
+its influence. The checks read the graph that `backward` is about to run, so they do not need to know the loss function.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Sequence
+from typing import Any, NamedTuple
+
+from fabric_fl.learning.errors import TrainerError
+from fabric_fl.learning.torch.runtime import torch
+
+_LAYER_OUTPUT = "fabric_fl.layer_output"  # the key in a node's `metadata`
+_MEAN = 1  # how PyTorch's losses store `reduction="mean"`
+_PLAIN_MEAN = (
+    'Compute one loss for each record, as with `reduction="none"`, and call `backward` on their plain `mean()`. '
+    "Nothing was sent."
+)
+
+
+class _Path(NamedTuple):
+    """What has happened to the gradient on one way from the loss to a trained layer.
+
+    Attributes:
+        is_divided: Whether it was divided by a multiple of the batch's size.
+        is_averaged: Whether that was done by a mean of all values.
+        power: How often it was multiplied by exactly the batch's size, minus how often it was divided by it.
+    """
+
+    is_divided: bool = False
+    is_averaged: bool = False
+    power: int = 0
+
+
+def mark_layer_output(output: Any) -> None:
+    """Note in the graph that this tensor is the output of a trained layer, where the loss's part of the graph ends."""
+    output.grad_fn.metadata[_LAYER_OUTPUT] = output.output_nr
+
+
+class LossCheck:
+    """The checks of one round's losses.
+
+    Attributes:
+        factors: The numbers by which the last loss was multiplied.
+    """
+
+    def __init__(self) -> None:
+        self.factors: set[float] = set()
+        self._is_independent = False
+        self._uses_size_again: list[bool] = []  # by backward pass
+
+    def require_mean(self, losses: Sequence[Any], gradients: Sequence[Any], records: int) -> None:
+        """Raise TrainerError unless a backward pass gives each record a gradient that is independent of the batch.
+
+        Args:
+            losses: The tensors at which the pass begins.
+            gradients: Their gradients; None for 1.
+            records: The size of the batch.
+        """
+        roots = [(loss.grad_fn, loss.output_nr) for loss in losses]
+        edges = set(_edges_below(roots))
+        if not any(_has_records(edge, records) for edge in edges if _is_layer_output(edge)):
+            return  # The step rejects this, because no layer has a gradient for each record.
+        if narrow := {dtype for edge in edges if (dtype := _metadata(edge).dtype).itemsize < 4}:
+            raise precision_error(narrow.pop())
+        self.factors = set()
+        starts = [
+            (root, self._multiplied(_Path(), gradient, records))
+            for root, gradient in zip(roots, gradients, strict=True)
+        ]
+        ends = list(self._paths_to_layers(starts, records))
+        if records == 1:
+            return
+        if not all(path.is_divided for _, path in ends):
+            raise TrainerError(
+                "the loss, or a term of it, is a sum that is not divided by the size of its batch, so one record "
+                "rescales all others",
+                remedy=_PLAIN_MEAN,
+            )
+        self._uses_size_again.append(any(path.power and path.power - path.is_averaged != -1 for _, path in ends))
+        if not self._is_independent:
+            outputs = [torch.autograd.graph.GradientEdge(*edge) for edge in dict(ends) if _has_records(edge, records)]
+            self._is_independent = _require_independent_records(losses, gradients, outputs)
+
+    def require_one_division(self) -> None:
+        """Raise TrainerError if all losses were a mean that was also multiplied or divided by the size of the batch.
+
+        One batch cannot show that, because a constant in the loss may happen to equal its size.
+        """
+        if self._uses_size_again and all(self._uses_size_again):
+            raise TrainerError(
+                "the mean loss is multiplied or divided by the size of its batch, so one record rescales all others",
+                remedy="Call `backward` on the mean itself. If that number is a constant which only equals the size, "
+                "change it a little. Nothing was sent.",
+            )
+
+    def _paths_to_layers(self, starts: list[tuple[Any, _Path | None]], records: int) -> Iterator[tuple[Any, _Path]]:
+        """Yield the first layer's output on each way from the loss, and what has happened to its gradient."""
+        seen = set()
+        while starts:
+            edge, path = state = starts.pop()
+            if edge[0] is None or path is None or state in seen:
+                continue
+            seen.add(state)
+            if _is_layer_output(edge):
+                yield edge, path
+                continue
+            node, is_scalar = edge[0], math.prod(_metadata(edge).shape) == 1
+            if (count := _averaged_count(edge)) and count % records == 0:
+                path = path._replace(is_divided=True, is_averaged=path.is_averaged or is_scalar)
+            elif is_scalar and _is_opaque(node):
+                path = path._replace(is_divided=True)  # It may take the mean, and nothing shows whether it does.
+            if node.name().startswith("DivBackward") and (divisor := _single_value(_constant_operand(node))):
+                is_divided = path.is_divided or _is_multiple(divisor, records)
+                path = _Path(is_divided, path.is_averaged, path.power - (divisor == records))
+            is_product = node.name().startswith(("MulBackward", "DotBackward"))
+            onward = self._multiplied(path, _constant_operand(node), records) if is_product else path
+            starts += [(below, onward) for below in node.next_functions]
+
+    def _multiplied(self, path: _Path, operand: Any, records: int) -> _Path | None:
+        """Return a path after its gradient was multiplied by a number or tensor; None if no gradient is left."""
+        if (factor := _single_value(operand)) is None:
+            return path
+        if not factor:
+            return None
+        self.factors.add(factor)
+        is_divided = path.is_divided or _is_multiple(1 / factor, records)
+        return _Path(is_divided, path.is_averaged, path.power + (factor == records))
+
+
+def precision_error(dtype: Any) -> TrainerError:
+    """Return the error for gradients that are computed in a type with fewer than 32 bits."""
+    return TrainerError(
+        f"gradients are computed in {str(dtype).removeprefix('torch.')}, whose rounding lets one record change the "
+        "gradients of all others",
+        remedy="Leave out `autocast`, and keep every layer from the first trained one on in float32. Nothing was sent.",
+    )
+
+
+def _require_independent_records(losses: Sequence[Any], gradients: Sequence[Any], outputs: Sequence[Any]) -> bool:
+    """Raise TrainerError if the outputs of one half of a batch affect the gradients of the other half.
+
+    That is a second derivative of the loss. Return False if this batch cannot show it, because it has no gradient.
+    """
+    differentiate = torch.autograd.grad
+    try:
+        slopes = differentiate(losses, outputs, gradients, create_graph=True, allow_unused=True)
+        slopes = tuple(slope for slope in slopes if slope is not None and slope.requires_grad)
+        if not slopes:
+            return True  # The loss is linear.
+        half = len(slopes[0]) // 2
+        directions = [slope.detach().nan_to_num(0, 0, 0) for slope in slopes]
+        for direction in directions:
+            direction[half:] = 0
+        changes = differentiate(slopes, outputs, directions, retain_graph=True, allow_unused=True)
+    except RuntimeError:  # PyTorch has no second derivative of some functions, such as `ctc_loss`.
+        return True
+    own, others = (
+        math.hypot(*(float(change[rows].nan_to_num(0, 0, 0).norm()) for change in changes if change is not None))
+        for rows in (slice(half), slice(half, None))
+    )
+    if others > 1e-4 * own:
+        raise TrainerError(
+            "the loss mixes the records of a batch, as the root of a mean or a contrastive loss does, so one record "
+            "changes the gradients of all others",
+            remedy=_PLAIN_MEAN,
+        )
+    return any(direction.any() for direction in directions)
+
+
+def _edges_below(roots: Sequence[Any]) -> Iterator[Any]:
+    """Yield each tensor that gets a gradient, as a pair of the node that has computed it and its number there."""
+    waiting, seen = list(roots), set()
+    while waiting:
+        if (edge := waiting.pop())[0] is not None and edge not in seen:
+            seen.add(edge)
+            waiting += edge[0].next_functions
+            yield edge
+
+
+def _metadata(edge: Any) -> Any:
+    """Return an object with the `shape` and `dtype` of an edge's tensor."""
+    return edge[0]._input_metadata[edge[1]]
+
+
+def _has_records(edge: Any, records: int) -> bool:
+    return list(_metadata(edge).shape[:1]) == [records]
+
+
+def _is_layer_output(edge: Any) -> bool:
+    # The layers of a reentrant checkpoint are not in the graph until the backward pass runs them again.
+    return bool(edge[0].metadata.get(_LAYER_OUTPUT) == edge[1] or edge[0].name() == "CheckpointFunctionBackward")
+
+
+def _is_opaque(node: Any) -> bool:
+    """Return whether a node hides its operations, as a compiled loss or a `torch.autograd.Function` does."""
+    return isinstance(node, torch.autograd.function.BackwardCFunction) or "DifferentiableGraph" in node.name()
+
+
+def _averaged_count(edge: Any) -> int:
+    """Return the number of values of which an edge's tensor is a mean; 0 if it is none.
+
+    Raises:
+        TrainerError: It is a weighted mean, whose divisor depends on the labels.
+    """
+    node = edge[0]
+    if node.name().startswith("MeanBackward"):
+        return int(math.prod(node._saved_self_sym_sizes) // max(1, math.prod(_metadata(edge).shape)))
+    if getattr(node, "_saved_reduction", None) != _MEAN:
+        return 0
+    if not hasattr(node, "_saved_total_weight"):
+        return int(node._saved_self.numel())
+    count = int(node._saved_target.numel())
+    if node._saved_weight is not None or not math.isclose(node._saved_total_weight, count, rel_tol=2e-7):
+        raise TrainerError(
+            "the loss is a mean with class weights or ignored labels, in which one record rescales all others",
+            remedy=_PLAIN_MEAN,
+        )
+    return count
+
+
+def _constant_operand(node: Any) -> Any:
+    """Return the operand of a product, or the divisor of a quotient, that needs no gradient; None if there is none."""
+    first, *second = (below is not None for below, _ in node.next_functions)
+    if not any(second):
+        return node._saved_tensor if node.name().startswith("DotBackward") else node._saved_other
+    return None if first or node.name().startswith("DivBackward") else node._saved_self
+
+
+def _single_value(operand: Any) -> float | None:
+    """Return a number's magnitude, or that which all values of a tensor have; otherwise None."""
+    if isinstance(operand, torch.Tensor):
+        values = operand.detach().flatten()
+        operand = values[0].item() if len(values) and (values == values[0]).all() else None
+    return None if operand is None else float(abs(operand))
+
+
+def _is_multiple(number: float, records: int) -> bool:
+    """Return whether a number is a multiple of the batch's size, within the precision of float32."""
+    return 0 < number < math.inf and math.isclose(number, round(number / records) * records, rel_tol=2e-7)

@@ -1,0 +1,230 @@
+"""Compute each record's gradient with Opacus while a user's own loop runs, check it, and add up the clipped ones."""
+
+from __future__ import annotations
+
+import logging
+import math
+import warnings
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.errors import TrainerError, TrainingError
+from fabric_fl.learning.privacy.dp_sgd import DPSGD
+from fabric_fl.learning.torch.private_checks import batch_normalisations, loop_error
+from fabric_fl.learning.torch.private_loss import LossCheck, mark_layer_output, precision_error
+from fabric_fl.learning.torch.runtime import torch
+
+logger = logging.getLogger(__name__)
+
+_UNSCALE = "_amp_foreach_non_finite_check_and_unscale_"  # what a GradScaler calls before each step
+
+
+class RecordGradients:
+    """The gradients of a module's weights for each record of a batch, which Opacus stores as `weight.grad_sample`.
+
+    Args:
+        net: The module.
+        sgd: The parameters of DP-SGD.
+    """
+
+    def __init__(self, net: Any, sgd: DPSGD) -> None:
+        self._net, self._sgd, self._loss = net, sgd, LossCheck()
+        self._hooks: dict[Any, Callable[..., None]] = {}  # Opacus's backward hook of each trained layer
+        self._records = 0  # in the batch that awaits its step
+        self._is_checking = self._is_in_backward = self._is_recomputed = self._is_compared = False
+        self._finite = self._not_finite = 0  # the round's gradients
+
+    @property
+    def weights(self) -> list[Any]:
+        """The weights for which Opacus keeps each record's gradient, also if the optimizer lacks them."""
+        return [weight for weight in self._net.parameters() if weight.requires_grad]
+
+    @contextmanager
+    def recording(self) -> Iterator[None]:
+        """Let each backward pass in the block compute the records' gradients, once its loss has passed the checks."""
+        from opacus import GradSampleModule
+
+        with ExitStack() as stack:
+            stack.callback(_forget_activations, self._net)
+            earlier = {key for layer in self._net.modules() for key in layer._backward_hooks}
+            stack.callback(GradSampleModule(self._net, strict=False).to_standard_module)
+            # A layer's backward hook forbids changing its output in place, as `ReLU(inplace=True)` and `out += x` do.
+            # A hook on the output itself allows that, so Opacus's hooks are moved there.
+            for layer in self._net.modules():
+                for key in layer._backward_hooks.keys() - earlier:
+                    self._hooks[layer] = layer._backward_hooks.pop(key)
+                if not layer._backward_hooks:
+                    layer._is_full_backward_hook = None
+            # This hook is global, so that a copy or a pickle of the module does not contain it.
+            after_forward = torch.compiler.disable(self._after_forward)
+            stack.enter_context(torch.nn.modules.module.register_module_forward_hook(after_forward))
+            stack.enter_context(warnings.catch_warnings())
+            warnings.filterwarnings("ignore", "Using `torch.compile.*global hooks")  # It ignores the wrapper.
+            # A `TorchFunctionMode` sees every PyTorch call. The class is made here, because PyTorch is imported lazily.
+            methods = {"__torch_function__": lambda _mode, function, _types, *call: self._intercept(function, *call)}
+            stack.enter_context(type("Checks", (torch.overrides.TorchFunctionMode,), methods)())
+            yield
+
+    def begin(self, records: int) -> None:
+        """Forget the last batch's gradients, and expect a batch with this number of records."""
+        self._records = records
+        for weight in self.weights:
+            weight.grad = weight.grad_sample = None
+
+    def end(self, weights: Sequence[Any]) -> None:
+        """Check that one backward pass has given these weights one gradient for each record of the batch."""
+        records, self._records = self._records, 0
+        self._require_no_autocast()
+        if mixing := [name for name, layer in batch_normalisations(self._net) if layer.training]:
+            raise TrainerError(
+                f"the frozen layer {mixing[0]} is in training mode, in which it mixes the records of a batch",
+                remedy="Leave out `net.train()`: `fit` gets the module in the right mode. Nothing was sent.",
+            )
+        if all(weight.grad is None for weight in weights):
+            raise loop_error("`fit` has taken a step without calling `backward` for its batch")
+        for weight in weights:
+            self._require_gradient_for_each(weight, records)
+        if not self._is_compared:
+            self._compare_with_batch([weight for weight in weights if weight.grad is not None])
+
+    def clipped_sum(self, weights: Sequence[Any]) -> list[Any]:
+        """Return for each weight the sum of the records' clipped gradients. One that is not finite counts as zero."""
+        gradients = [weight.grad_sample for weight in weights]
+        norms = [torch.linalg.vector_norm(each.reshape(len(each), -1), dim=1).cpu().double() for each in gradients]
+        squares = torch.stack(norms).square().sum(0).numpy()
+        is_finite = np.isfinite(squares)
+        self._finite, self._not_finite = self._finite + is_finite.sum(), self._not_finite + (~is_finite).sum()
+        if not is_finite.all():
+            gradients = [each.nan_to_num_(0, 0, 0) for each in gradients]
+        factors = torch.from_numpy(self._sgd.clip_factors(squares))
+        return [torch.einsum("i,i...", factors.to(each), each) for each in gradients]
+
+    def finish_round(self) -> None:
+        """Make the checks that need all of a round's batches."""
+        self._loss.require_one_division()
+        if self._not_finite and not self._finite:
+            raise TrainingError(
+                "every gradient of `job.private` in this round holds NaN or infinity",
+                remedy="Check the data for missing values, scale them, or lower the learning rate. Nothing was sent.",
+            )
+        if self._not_finite:
+            logger.warning(
+                "%d of this round's %d gradients hold NaN or infinity, so `job.private` has counted them as zero. "
+                "Check the data for missing values",
+                self._not_finite,
+                self._finite + self._not_finite,
+            )
+
+    def _after_forward(self, layer: Any, _inputs: Any, output: Any) -> Any:
+        """Return a layer's output, with a hook that passes its gradient to Opacus if the layer is trained."""
+        if layer not in self._hooks or not layer.training:
+            return output
+        self._is_recomputed |= self._is_in_backward or self._is_checking
+        if isinstance(output, torch.Tensor) and output.requires_grad and (output._is_view() or output.is_leaf):
+            output = output.clone()  # A view loses its hooks when it is changed in place.
+        first = output[0] if isinstance(output, tuple) else output
+        if getattr(first, "grad_fn", None) is not None:
+            mark_layer_output(first)
+            first.register_hook(partial(self._pass_to_opacus, layer))
+        return output
+
+    def _pass_to_opacus(self, layer: Any, gradient: Any) -> None:
+        if self._is_checking or gradient is None:
+            return
+        if self._records and not self._is_in_backward:
+            raise loop_error("`fit` calls `backward` in another thread, where `job.private` cannot check its loss")
+        self._hooks[layer](layer, (), (gradient,))
+
+    def _intercept(self, function: Any, args: Any = (), kwargs: Any = None) -> Any:
+        """Call a PyTorch function. If it is a backward pass of the batch, check its loss first."""
+        kwargs = kwargs or {}
+        if getattr(function, "__name__", "") == _UNSCALE:
+            raise _scaling_error("`fit` uses a GradScaler")
+        if not self._records or function not in (torch.Tensor.backward, torch.autograd.backward, torch.autograd.grad):
+            return function(*args, **kwargs)
+        self._require_no_autocast()
+        losses = _as_list(args[0])
+        given = next((kwargs[name] for name in ("gradient", "grad_tensors", "grad_outputs") if name in kwargs), None)
+        try:
+            self._is_checking = True
+            self._loss.require_mean(losses, [None] * len(losses) if given is None else _as_list(given), self._records)
+            self._is_checking, self._is_in_backward = False, True
+            return function(*args, **kwargs)
+        finally:
+            self._is_checking = self._is_in_backward = False
+
+    def _require_no_autocast(self) -> None:
+        for device in {weight.device.type for weight in self.weights}:
+            if torch.is_autocast_enabled(device) and (dtype := torch.get_autocast_dtype(device)).itemsize < 4:
+                raise precision_error(dtype)
+
+    def _require_gradient_for_each(self, weight: Any, records: int) -> None:
+        of_records = getattr(weight, "grad_sample", None)
+        if isinstance(of_records, list):
+            raise loop_error("`fit` has called `backward` twice for one step, so a record would count twice")
+        if of_records is None and weight.grad is not None and weight.grad.any():
+            remedy = (
+                "Turn off activation checkpoints, which run a layer twice."
+                if self._is_recomputed
+                else "Keep the module in training mode, use that weight only in its own layer's `forward`, and run any "
+                "pass without `backward` under `torch.no_grad()`."
+            )
+            message = f"Opacus has no gradient of {self._name(weight)} for each record"
+            raise TrainerError(message, remedy=f"{remedy} Nothing was sent.")
+        if of_records is None:  # The loss does not depend on it.
+            weight.grad_sample = weight.new_zeros((records, *weight.shape))
+        elif len(of_records) != records:
+            raise TrainerError(
+                f"{self._name(weight)} has gradients for {len(of_records)} records, and the batch of `job.private` "
+                f"has {records}",
+                remedy="Pass each batch through the module once and whole, with its records in the first axis of "
+                "each layer's input. Nothing was sent.",
+            )
+
+    def _compare_with_batch(self, weights: Sequence[Any]) -> None:
+        """Compare the mean of the records' gradients with the batch's gradient, which the loop may have changed.
+
+        Raises:
+            TrainerError: The loop has multiplied its loss by a factor, and has divided the batch's gradient by it.
+        """
+        pairs = [(weight.grad_sample.mean(0), weight.grad.to_dense()) for weight in weights]
+        of_records, of_batch = (math.hypot(*(float(each.norm()) for each in side)) for side in zip(*pairs, strict=True))
+        if not 0 < of_records < math.inf:
+            return  # A later batch will show more.
+        self._is_compared = True
+        for factor in self._loss.factors:
+            if abs(factor - 1) > 0.01 and math.isclose(of_records, factor * of_batch, rel_tol=1e-4):
+                raise _scaling_error(f"`fit` scales its loss by {factor:g}, and then its gradients back")
+        differences = [float((mean - gradient).norm()) for mean, gradient in pairs]
+        if max(differences) > 0.05 * of_batch:
+            logger.warning(
+                "part of the gradient of %s belongs to no record, so `job.private` does not train with it. Give a "
+                "penalty to the optimizer, as `weight_decay`, and leave out `clip_grad_norm_`, which has no effect",
+                self._name(weights[int(np.argmax(differences))]),
+            )
+
+    def _name(self, weight: Any) -> str:
+        return str(next(name for name, own in self._net.named_parameters() if own is weight))
+
+
+def _as_list(tensors: Any) -> list[Any]:
+    return [tensors] if isinstance(tensors, torch.Tensor) else list(tensors)
+
+
+def _scaling_error(cause: str) -> TrainerError:
+    return TrainerError(
+        f"{cause}, but `job.private` clips the scaled gradients, so the step would be too long",
+        remedy="Train in float32, and call `backward` on the unscaled loss. Nothing was sent.",
+    )
+
+
+def _forget_activations(net: Any) -> None:
+    """Delete the inputs that Opacus has kept in the layers for a backward pass that never came."""
+    for layer in net.modules():
+        if isinstance(vars(layer).get("activations"), list):
+            del layer.activations
+            vars(layer).pop("max_batch_len", None)

@@ -22,9 +22,11 @@ from functools import lru_cache
 from itertools import count
 from logging.handlers import QueueHandler
 from multiprocessing.connection import Connection
+from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
 from pkgutil import resolve_name
 from queue import SimpleQueue
+from types import FunctionType, ModuleType
 from typing import Any, NamedTuple, TextIO
 
 import cloudpickle
@@ -140,6 +142,7 @@ def serve(pipe: Connection, parent: int, start_method: str | None) -> None:
         os.setsid()  # Ctrl-C reaches only the parent, which decides what ends.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     _schedule_as_batch()
+    _stand_in_for_script()
     # The user's code may start processes as it would in the parent, as PyTorch's `DataLoader` does.
     multiprocessing.set_start_method(start_method, force=True)
     threading.Thread(target=_fill_inboxes, args=(pipe, parent), daemon=True).start()
@@ -171,7 +174,9 @@ class _Host:
 
     def place(self, path: Sequence[str], directory: Path, key: int, pickled: Pickled) -> None:
         _look_in(path, directory)
-        self._objects[key] = pickled.load()
+        self._objects[key], classes = pickled.load()
+        for kind in classes:
+            setattr(sys.modules["__main__"], kind.__name__, kind)  # `pickle` looks for it there.
 
     def call(self, key: int, method: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
         if key not in self._objects:
@@ -196,6 +201,21 @@ class _Host:
 def _look_in(path: Sequence[str], directory: Path) -> None:
     sys.path[:] = dict.fromkeys([*path, *sys.path])
     os.chdir(directory)
+
+
+def _stand_in_for_script() -> None:
+    """Give the classes of the user's script an empty `__main__`, and let `multiprocessing` send them as copies.
+
+    A process that is spawned, such as a `DataLoader`'s worker on macOS, cannot import them from the script either.
+    """
+
+    def as_copy(_pickler: object, item: object) -> Any:
+        if isinstance(item, type | FunctionType) and item.__module__ == "__main__":
+            return pickle.loads, (cloudpickle.dumps(item),)
+        return NotImplemented
+
+    sys.modules["__main__"] = ModuleType("__main__")
+    setattr(ForkingPickler, "reducer_override", as_copy)  # noqa: B010 - The class lacks it.
 
 
 def _schedule_as_batch() -> None:

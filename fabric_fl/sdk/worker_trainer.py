@@ -13,6 +13,7 @@ from fabric_fl.learning.import_allowlist import allowed_factories, allowing
 from fabric_fl.learning.keras.autotuning import turn_off_autotuning
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.sdk.callback import Callback
+from fabric_fl.sdk.worker_settings import Settings
 from fabric_fl.sdk.workers import Remote, Worker
 
 logger = logging.getLogger(__name__)
@@ -104,6 +105,7 @@ class _Copy:
     """A trainer in a worker process."""
 
     def __init__(self, trainer: Trainer) -> None:
+        self._settings = Settings()  # This comes first, so that the trainer's model is rebuilt with them.
         self._trainer = trainer
 
     def __setstate__(self, state: dict[str, Any]) -> None:
@@ -113,8 +115,15 @@ class _Copy:
 
     def run(self, factories: Collection[str], method: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
         turn_off_autotuning()  # Before each call, because the user's code can import Keras at any time.
-        with allowing(*factories):
-            return getattr(self._trainer, method)(*arguments, **keywords)
+        try:
+            with allowing(*factories):
+                return getattr(self._trainer, method)(*arguments, **keywords)
+        except PicklingError as error:
+            error.add_note(
+                "With `processes`, your code runs in a worker, which has only copies of your script's functions. Move "
+                "what you pickle into a module that the script imports, or leave out `processes`."
+            )
+            raise
 
     def select(self, choose: Callable[[Any], Any]) -> bool:
         select = abilities(self._trainer).select

@@ -24,12 +24,14 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache, partial
+from importlib import import_module
 from io import BytesIO
 from itertools import count
 from mmap import mmap
 from multiprocessing.connection import Connection
 from multiprocessing.util import Finalize
 from pathlib import Path
+from types import ModuleType
 from typing import IO, Any
 from weakref import WeakKeyDictionary, WeakValueDictionary
 
@@ -227,6 +229,8 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
         if isinstance(item, Callback):
             self._callbacks[key := next(_keys)] = item
             return worker_process.ParentFunction, (key, item.is_awaited)
+        if isinstance(item, ModuleType) and type(item) is not ModuleType and sys.modules.get(item.__name__) is item:
+            return import_module, (item.__name__,)  # cloudpickle rejects such a module, as `torch.backends.cudnn` is.
         if isinstance(item, _CachedFunction) and (item.__module__ == "__main__" or "<locals>" in item.__qualname__):
             # The worker cannot import it. All its copies there share one cache, as its users here do.
             key = _cached_functions.setdefault(item, next(_keys))
@@ -237,7 +241,14 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
 class _ObjectPickler(_Pickler):
     """Pickles an object that is to stay in a worker, without copying a mapped file into memory."""
 
+    def dump(self, item: object) -> None:
+        """Pickle a pair: the object, and those of its classes that the user's script defines."""
+        self._classes: list[type] = []  # The list is complete by the time it is pickled.
+        super().dump((item, self._classes))
+
     def reducer_override(self, item: Any) -> Any:
+        if isinstance(item, type) and item.__module__ == "__main__" and item.__qualname__ == item.__name__:
+            self._classes.append(item)
         base = item
         while isinstance(base, np.ndarray):
             base = base.base

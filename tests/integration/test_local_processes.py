@@ -255,3 +255,27 @@ def test_repeated_ctrl_c_ends_a_script_in_the_middle_of_a_long_fit_and_leaves_no
             assert script.communicate(timeout=120)[1].rstrip().endswith("KeyboardInterrupt")
         finally:
             script.kill()
+
+
+@pytest.mark.tff
+def test_workers_follow_the_settings_of_keras_also_back_to_the_default(both, request):
+    from fabric_fl.learning.tff.runtime import tensorflow
+
+    def fit(model, job):
+        keras = tensorflow().keras
+        pooling = keras.layers.GlobalAveragePooling1D(keras.backend.image_data_format())
+        return {"slope": np.array([pooling(np.ones((1, 2, 5))).shape[1], pooling.compute_dtype == "float16", 1], "f4")}
+
+    def trained(image_format, policy):
+        keras.backend.set_image_data_format(image_format)
+        keras.mixed_precision.set_global_policy(policy)
+        task = image_format.replace("_", "-")
+        results = both(task, fl.weights_of(LINE), DATA, {}, lambda: {"model": LINE, "fit": fit})
+        return [result.model["slope"].round(3).tolist() for result in results]
+
+    keras = tensorflow().keras
+    request.addfinalizer(lambda: keras.backend.set_image_data_format("channels_last"))
+    request.addfinalizer(lambda: keras.mixed_precision.set_global_policy(None))
+
+    assert trained("channels_first", "mixed_float16") == [[2, 1, 1]] * 2
+    assert trained("channels_last", None) == [[5, 0, 1]] * 2

@@ -22,6 +22,7 @@ import pytest
 from fabric_fl.aggregation import WorkerError
 from fabric_fl.learning import DataError
 from fabric_fl.sdk.callback import Callback
+from fabric_fl.sdk.worker_settings import Settings
 from fabric_fl.sdk.workers import Worker
 from hlf.osutil.polling import poll_until
 from hlf.osutil.portability import limit_memory
@@ -249,3 +250,34 @@ def test_no_process_outlives_the_parent(end):
             parent.kill()
     assert len(pids) >= 2
     assert poll_until(lambda: not any(map(is_running, pids)), 0.05, 60)
+
+
+SCRIPT = """
+import multiprocessing, pickle
+from fabric_fl.sdk.workers import Worker
+
+class Records:
+    rows = 20
+
+def count(records):
+    return records.rows
+
+def work():
+    with multiprocessing.get_context("spawn").Pool(1) as pool:
+        return pickle.loads(pickle.dumps(Records())).rows, pool.apply(count, (Records(),))
+
+print(*Worker().place(work).call("__call__"))
+"""
+
+
+def test_code_in_a_worker_may_pickle_a_class_of_the_script_and_pass_it_to_a_spawned_process():
+    done = subprocess.run([sys.executable, "-c", SCRIPT], capture_output=True, text=True, check=False, timeout=200)
+
+    assert done.stdout == "20 20\n", done.stderr
+
+
+def test_a_worker_gets_environment_variables_that_were_set_after_its_start(worker, monkeypatch):
+    monkeypatch.setenv("OWN_SETTING", "on")
+    worker.place(Settings())
+
+    assert run(worker, os.getenv, "OWN_SETTING") == "on"

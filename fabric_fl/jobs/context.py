@@ -238,7 +238,9 @@ class JobContext:
         # that noise, so such code gets seeds from the organisation's secret, unless the user sets `public_seed`.
         is_secret = runs_own_code(self.trainer) and not options.public_seed
         self.seeds = Seeds(task, self.msp_id, self.private if is_secret else None)
-        self.training = replace(TrainingTask.from_spec(task), evaluation_seed=None if is_secret else 0)
+        self.training = replace(
+            TrainingTask.from_spec(task), evaluation_seed=None if is_secret else 0, seed_key=self.seeds.key
+        )
         self.models = CommittedModels(self.ledger, self.reader, task)
         self.weights = Weights(self.ledger, task.id)
         self.suspensions = Suspensions(organisation.ledger.participants)

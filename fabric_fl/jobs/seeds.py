@@ -8,7 +8,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.learning.privacy.keys import secret_seed
+from fabric_fl.learning.privacy.keys import secret_seed, seed_key
 from fabric_fl.learning.trainer import training_seed
 from fl_chaincode.records import Task
 
@@ -27,6 +27,11 @@ class Seeds:
     task: Task
     msp_id: str
     private: Path | None
+
+    @property
+    def key(self) -> int | None:
+        """The secret that makes the seeds of the global generators too long to be guessed; None for public seeds."""
+        return None if self.private is None else seed_key(self.private, self.task.id)
 
     def training(self, j: int, number: int) -> int:
         """Return the 63-bit seed for training in round `number`, which produces model `j`."""

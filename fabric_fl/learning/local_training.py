@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 
 import numpy as np
 
@@ -19,10 +19,12 @@ class AsInTask:
     Attributes:
         seeds: The seed of each round.
         f: Updates are rounded to multiples of 2^-f.
+        seed_key: The secret that lengthens these seeds, as in `TrainingTask`.
     """
 
     seeds: Sequence[int]
     f: int
+    seed_key: int | None = field(default=None, repr=False)
 
 
 def train_local_model(
@@ -45,7 +47,7 @@ def train_local_model(
         times: Number of rounds to train.
         like: The seeds and the rounding to use. By default, the seeds are public and nothing is rounded.
     """
-    model, task = initial, replace(task, is_alone=True)
+    model, task = initial, replace(task, is_alone=True, seed_key=None if like is None else like.seed_key)
     for number in range(1, times + 1):
         seed = training_seed(name, number, msp_id) if like is None else like.seeds[number - 1]
         delta, weights = train_and_validate(trainer, task.for_round(number), model, seed).delta, {}

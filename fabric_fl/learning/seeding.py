@@ -6,12 +6,14 @@ example for dropout, but a round that is repeated with the same seed should draw
 
 from __future__ import annotations
 
+import hmac
 import logging
 import random
 import sys
 import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
+from typing import Any
 
 import numpy as np
 
@@ -22,20 +24,55 @@ GLOBAL_RNG_LOCK = threading.RLock()
 
 _MOST_SEEDS = 1000
 """After so many seeds, TensorFlow's kernel cache is cleared to free memory, because each seed adds kernels to it."""
+_DEVICE_TYPES = ("cuda", "mps", "mtia", "xpu")  # those that `torch.manual_seed` seeds besides the CPU
 
 
 @contextmanager
-def seeded(seed: int) -> Iterator[None]:
-    """Seed Python, numpy and, if it is loaded, PyTorch for a block, and restore their generators afterwards."""
+def seeded(seed: int, key: int | None = None) -> Iterator[None]:
+    """Seed Python, numpy and, if it is loaded, PyTorch for a block, and restore their generators afterwards.
+
+    Args:
+        seed: The seed.
+        key: A secret of 256 bits. With it, each generator gets a separate seed that follows from both, and is too
+            long to be guessed: 256 bits for Python and numpy, and for PyTorch the 64 that it accepts.
+    """
+    with restoring_generators():
+        if key is None:
+            random.seed(seed)
+            np.random.seed(seed % 2**32)
+        else:
+            random.seed(_long_seed(key, "Python", seed))
+            np.random.seed(np.frombuffer(_long_seed(key, "numpy", seed), "<u4"))
+        if (torch := sys.modules.get("torch")) is not None:
+            torch.manual_seed(seed if key is None else int.from_bytes(_long_seed(key, "PyTorch", seed)[:8]))
+        yield
+
+
+@contextmanager
+def restoring_generators() -> Iterator[None]:
+    """Restore the generators of Python, numpy and PyTorch, with those of its devices, after a block."""
     with GLOBAL_RNG_LOCK, ExitStack() as restore:
         restore.callback(random.setstate, random.getstate())
         restore.callback(np.random.set_state, np.random.get_state())
-        random.seed(seed)
-        np.random.seed(seed % 2**32)
         if (torch := sys.modules.get("torch")) is not None:
             restore.callback(torch.set_rng_state, torch.get_rng_state())
-            torch.manual_seed(seed)
+            for name in {*_DEVICE_TYPES, torch._C._get_privateuse1_backend_name()}:
+                devices: Any = getattr(torch, name, None)
+                if _is_in_use(devices):
+                    for index in range(devices.device_count()):
+                        restore.callback(devices.set_rng_state, devices.get_rng_state(index), index)
+            # A device that is not in use yet has no state, but would start with the block's seed. This runs first.
+            restore.callback(torch.manual_seed, torch.initial_seed())
         yield
+
+
+def _is_in_use(devices: Any) -> bool:
+    """Return whether a module such as `torch.cuda` has generators that can be read without starting a device."""
+    return hasattr(devices, "get_rng_state") and bool(getattr(devices, "is_initialized", devices.is_available)())
+
+
+def _long_seed(key: int, library: str, seed: int) -> bytes:
+    return hmac.digest(key.to_bytes(32), f"{library} {seed}".encode(), "sha256")
 
 
 class _TensorFlowSeeds:
@@ -66,7 +103,8 @@ class _TensorFlowSeeds:
             self._rewinds += 1
         if is_repeatable:
             self._used.add(seed)
-        with ExitStack() as restore:
+        # Keras would also give this short seed to Python, numpy and PyTorch.
+        with restoring_generators(), ExitStack() as restore:
             # `set_seed` has no option to keep the cache. It clears it by calling `TFE_ContextClearCaches`, so that
             # private function is replaced by one that does nothing until this block ends.
             library = sys.modules.get("tensorflow.python.pywrap_tfe")

@@ -80,4 +80,4 @@ def _as_in(member: OrganisationContext, task: Task) -> AsInTask:
     """Return the seeds with which the organisation's job trains for each of a task's models, and the rounding."""
     seeds = member.seeds.get(task.id) or member.job(task.id).seeds
     rounds = sorted((model.j, model.round) for model in stored_models(member.ledger, task.id) if model.j)
-    return AsInTask([seeds.training(j, number) for j, number in rounds], task.quantisation.f)
+    return AsInTask([seeds.training(j, number) for j, number in rounds], task.quantisation.f, seeds.key)

@@ -10,6 +10,7 @@ from independent_round import H
 import fabric_fl as fl
 from fabric_fl.learning import NumpyTrainer, describe_mlp
 from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.seeding import seeded
 
 NAMES = ["North", "South", "East"]
 LINE = [np.zeros(2)]
@@ -84,12 +85,51 @@ def test_each_organisation_has_its_own_seed_which_a_restart_repeats(networks, fi
     assert len({seed for own in seeds.values() for seed in own}) == 3
 
 
+def first_draws(seed):
+    return np.random.RandomState(seed).rand(), random.Random(seed).random()
+
+
+@pytest.mark.parametrize("has_keras", [False, pytest.param(True, marks=pytest.mark.tff)])
+def test_no_short_seed_gives_the_draws_of_python_or_numpy_and_a_restart_repeats_them(networks, has_keras):
+    if has_keras:  # It seeds Python and numpy along with itself.
+        from fabric_fl.learning.tff.runtime import tensorflow
+
+        tensorflow().keras.utils  # noqa: B018 - This loads it.
+    task, draws, first_words = f"long-{has_keras:d}", Draws(), []
+
+    def fit(model, job):
+        first_words.append(np.random.get_state()[1][0])  # After `np.random.seed(n)`, this is n.
+        trained = draws.train(model, job)
+        return trained if len(first_words) > 1 else 1 / 0
+
+    def evaluate(model, data):
+        assert first_draws(int(np.random.get_state()[1][0]))[0] != np.random.rand()
+        return 1.0
+
+    me, options = alone(networks[0], task, rounds=1), draws.options | {"fit": fit, "evaluate": evaluate}
+    with pytest.raises(ZeroDivisionError):
+        me.train(task, holdout=X, **options)
+    me.train(task, holdout=X, **options)
+
+    assert draws.in_fit[0] == draws.in_fit[1]
+    assert set(draws.in_fit[0]).isdisjoint([*first_draws(draws.seeds[0]), *first_draws(int(first_words[0]))])
+
+
+def test_the_last_bit_of_the_key_changes_all_draws():
+    def drawn(key):
+        with seeded(1, key):
+            return {np.random.rand(), random.random()}
+
+    assert len(drawn(0) | drawn(1) | drawn(2**255)) == 6
+
+
 def test_a_trainer_can_ask_for_the_public_seeds(networks):
     draws = Draws()
 
     alone(networks[0], "asked").train("asked", holdout=X, public_seed=True, **draws.options)
 
     assert draws.seeds == [public_seed("asked", number) % 2**31 for number in (1, 2)]
+    assert draws.in_fit == [first_draws(seed) for seed in draws.seeds]
     assert set(draws.in_evaluate) == {np.random.RandomState(0).rand()}
 
 

@@ -87,7 +87,9 @@ def test_the_body_and_evaluate_run_in_the_callers_thread_with_the_seeds_of_fit(n
 
     north.create_task("seeded", fl.weights_of([np.zeros(2)]), rounds=2, trainers=["North"])
     np.random.seed(5)
-    for job in north.rounds("seeded", model := [np.zeros(2)], examples=1, holdout=[0], evaluate=measure):
+    for job in north.rounds(
+        "seeded", model := [np.zeros(2)], examples=1, holdout=[0], evaluate=measure, public_seed=True
+    ):
         drawn.append(np.random.rand() == np.random.RandomState(job.seed).rand())
         model[0] = model[0] + 1
         assert not is_lock_free()
@@ -256,3 +258,14 @@ def test_a_masked_member_sends_no_zeros_and_continues_when_it_has_examples(netwo
     assert north.msp_id not in [update.participant for update, _ in north.ledger.updates("hidden", 2)]
 
     assert network.train("hidden", client=clients(None), accept=True).model[0] == pytest.approx(2 * MEAN, abs=1e-5)
+
+
+def test_evaluating_during_fit_keeps_what_fit_has_changed_in_place(north, task):
+    def fit(model, _job):
+        model[0] += 1
+        north.evaluate(north.latest(task))
+        model[0] += 1
+
+    result = north.train(task, model=[np.zeros(2)], fit=fit, examples=5, holdout=DATA["North"], evaluate=evaluate)
+
+    assert result.model[0].tolist() == [6, 6]

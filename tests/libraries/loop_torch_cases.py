@@ -62,6 +62,16 @@ with fl.connect(sys.argv[2]) as me:
     except fl.FabricFLError as error:
         seen["noisy"] = error.remedy
 json.dump(seen, open(f"{rank}.json", "w"))
+
+def adding_up(net, data):
+    torch.distributed.all_reduce(loss := net(data).detach())
+    return loss.item()
+
+with fl.connect(sys.argv[1]) as me:
+    try:
+        me.train("talks", loader, holdout=examples[:1], model=line(), fit=step, evaluate=adding_up)
+    except (fl.FabricFLError, RuntimeError) as error:  # Rank 1 waits until rank 0 has ended.
+        print(error, file=sys.stderr)
 """
 
 
@@ -130,6 +140,21 @@ def test_a_loop_gets_noise_from_job_private_and_sends_nothing_without_it(private
     assert net.weight.item() != pytest.approx(initial, abs=1e-4)  # All gradients are 0, so only noise moves it.
 
 
+def test_evaluating_another_model_leaves_the_loops_weights_and_modes_as_they_were(north):
+    net, losses = nn.Sequential(line(), nn.Dropout(0), nn.Identity()), []
+    north.create_task("evaluated", fl.weights_of(net), rounds=3)
+    options = {"examples": 5, "holdout": torch.ones(1, 1), "evaluate": lambda net, x: -net(x).item()}
+
+    for _ in north.rounds("evaluated", net, **options):
+        net[0].weight.data += 1
+        net[2].eval()
+        losses.append(north.evaluate(north.latest("evaluated"))["loss"])
+        assert [layer.training for layer in net] == [True, True, False]
+    losses.append(north.evaluate(north.model("evaluated", 1))["loss"])
+
+    assert (losses, net[0].weight.item()) == ([0, -1, -2, -1], 3)
+
+
 @pytest.fixture(scope="module")
 def ranks(north, private, tmp_path_factory):
     """Run `RANKS` in two processes; return what each has seen, and their messages."""
@@ -138,6 +163,7 @@ def ranks(north, private, tmp_path_factory):
     north.create_task("fit", fl.weights_of(line()), rounds=2, **UNSCORED)
     north.create_task("loop", fl.weights_of(line()), rounds=3)
     north.create_task("apart", fl.weights_of(line()), rounds=2, **UNSCORED)
+    north.create_task("talks", fl.weights_of(line()), rounds=1)
     private.create_task("noisy", fl.weights_of(nn.Linear(1, 1)), **PRIVATE)
     variables = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path), "GLOO_SOCKET_IFNAME": "lo"}
     torchrun = [sys.executable, "-m", "torch.distributed.run", "--standalone", "--local-addr", "127.0.0.1"]
@@ -168,6 +194,11 @@ def test_the_ranks_share_the_seed_of_the_job_but_draw_other_numbers(ranks):
 def test_ranks_that_train_separate_models_get_one_warning(north, ranks):
     assert ranks[1].count("only those of rank 0 are sent") == 1
     assert north.latest("apart").tensors.arrays()[0].item() == 2
+
+
+def test_an_evaluate_that_would_wait_for_the_other_rank_is_rejected_before_an_update(north, ranks):
+    assert "communicates with the other ranks (allreduce), but only rank 0 evaluates" in ranks[1]
+    assert north.ledger.updates("talks", 1) == ()
 
 
 def test_noise_is_rejected_in_all_ranks_before_joining(ranks):

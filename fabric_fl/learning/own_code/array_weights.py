@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from abc import abstractmethod
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from copy import deepcopy
 from numbers import Number
 from typing import Any
 
@@ -84,6 +86,18 @@ class ArrayWeights(Weights):
         """Return the model with these objects, such as JAX's tracers, in place of the arrays that updates contain."""
         sent = {part.name: array for part, array in zip(self.sent, arrays, strict=True)}
         return self._library.with_arrays(self._template, {part.name: part.value for part in self.parts} | sent)
+
+    @contextmanager
+    def _restoring_values(self) -> Iterator[None]:
+        # A running `fit` holds `model`, which `assign` either replaces or changes, depending on the library.
+        model, parts = self.model, self.parts
+        values = None if model is None else deepcopy(dict(self._library.arrays(model)))
+        try:
+            yield
+        finally:
+            if values is not None:
+                self._library.with_arrays(model, values)
+                self.model, self.parts = model, parts
 
     def _take(self, model: Any) -> None:
         """Make `model` the current one; raise TrainerError if its arrays have other names than the original's."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from typing import Any
 
@@ -105,6 +105,15 @@ class TorchWeights(Weights):
         """Raise TrainerError if the last call of the user's `fit` trained in a way that breaks FedProx or SCAFFOLD."""
         if self._penalty is not None and (misuse := self._penalty.misuse(examples)):
             raise misuse
+
+    @contextmanager
+    def _restoring_values(self) -> Iterator[None]:
+        self._refresh_tensor_references()
+        with ExitStack() as restore:
+            for layer in self.model.modules():
+                restore.callback(setattr, layer, "training", layer.training)
+            restore.enter_context(super()._restoring_values())
+            yield
 
     def _refresh_tensor_references(self) -> None:
         """Look up the module's tensors again, because training it or moving it to another device may replace them."""

@@ -5,7 +5,8 @@ from __future__ import annotations
 import hashlib
 import logging
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from copy import deepcopy
 from typing import Any
 
@@ -44,6 +45,7 @@ class Weights(ABC):
 
     def __init__(self, model: Any, parts: Sequence[Part]) -> None:
         self.model, self.parts = model, list(parts)
+        self._sent_places: list[int] = []
         self.choose_roles({})
 
     @property
@@ -71,6 +73,25 @@ class Weights(ABC):
 
         Their shapes are not checked.
         """
+
+    @contextmanager
+    def preserved(self) -> Iterator[None]:
+        """Give the model back the values that it has now, and their order, after a block that loads other weights."""
+        order = self._sent_places
+        with self._restoring_values():
+            try:
+                yield
+            finally:
+                self._sent_places = order
+
+    @contextmanager
+    def _restoring_values(self) -> Iterator[None]:
+        loaded = {place: part for place, part in enumerate(self.parts) if part.is_sent or part.role is Role.LOCAL}
+        values = {place: np.array(as_array(part.value)) for place, part in loaded.items()}
+        try:
+            yield
+        finally:
+            self.assign(values)
 
     def hand_over(self) -> list[Any]:
         """Return the tensors that updates contain. A subclass may then drop its model, so call `load` before reuse."""

@@ -22,7 +22,7 @@ _BYTES = 32
 def own_key(private: Path) -> bytes:
     """Return the organisation's secret key for hashing records and rounding statistics, creating it on the first call.
 
-    The key is stored in the folder `private`. `secret_bytes` and `secret_seed` derive their results from it.
+    The key is stored in the folder `private`. The functions below derive bytes and seeds from it.
     """
     return _read_or_create_key(private / "studies" / "key")
 
@@ -51,6 +51,11 @@ def secret_seed(private: Path, use: str, task: str, number: int) -> int:
     """
     message = f"fl/seed/v1 {use} {task} {number}".encode()
     return int.from_bytes(hmac.digest(own_key(private), message, "sha256")[:8]) >> 1
+
+
+def seed_key(private: Path, task: str) -> int:
+    """Return 256 bits that only this organisation can compute, with which it lengthens its secret seeds in a task."""
+    return int.from_bytes(hmac.digest(own_key(private), f"fl/seed-key/v1 {task}".encode(), "sha256"))
 
 
 def declaring_key(private: Path) -> bytes:

@@ -13,7 +13,7 @@ import zlib
 from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from dataclasses import fields, replace
 from datetime import timedelta
 from typing import Any
@@ -22,6 +22,7 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, decode_model, encode
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -29,6 +30,7 @@ logger = logging.getLogger(__name__)
 
 _RENDEZVOUS_TIMEOUT = timedelta(seconds=60)
 _BETWEEN_ROUNDS = timedelta(days=365)  # Other organisations may keep a task waiting for a long time.
+_COMMUNICATING = ("all", "barrier", "broadcast", "gather", "monitored_barrier", "recv", "reduce", "scatter", "send")
 _meetings: Counter[str] = Counter()
 
 
@@ -92,6 +94,30 @@ class RankGroup:
         extremes = torch.tensor([checksum, -checksum])
         torch.distributed.all_reduce(extremes, torch.distributed.ReduceOp.MAX, self._group)
         return bool(extremes[0] == -extremes[1])
+
+    @contextmanager
+    def rejecting_communication(self, caller: str) -> Iterator[None]:
+        """Raise TrainerError if a block that only this rank runs communicates with others, which would never answer."""
+        kind = torch.distributed.ProcessGroup
+
+        def checked(name: str, method: Callable[..., Any]) -> Callable[..., Any]:
+            def call(group: Any, *arguments: Any, **keywords: Any) -> Any:
+                if group.size() > 1:
+                    raise TrainerError(
+                        f"{caller} communicates with the other ranks ({name.strip('_')}), but only rank 0 evaluates",
+                        remedy="Give it all held-out data, without a `DistributedSampler`, and call nothing of "
+                        "`torch.distributed` in it. A metric of TorchMetrics needs `sync_on_compute=False`.",
+                    )
+                return method(group, *arguments, **keywords)
+
+            return call
+
+        with ExitStack() as restore:  # The functions of `torch.distributed` all end in one of these methods.
+            for name, method in list(vars(kind).items()):
+                if name.lstrip("_").startswith(_COMMUNICATING):
+                    restore.callback(setattr, kind, name, method)
+                    setattr(kind, name, checked(name, getattr(kind, name)))
+            yield
 
     def _broadcast(self, content: bytes = b"") -> bytes:
         """Return the bytes that rank 0 gives, on every rank."""

@@ -26,6 +26,7 @@ from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.defaults import MAX_UNITS
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.seeding import restoring_generators
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.module_spec import FACTORY, OWN, Recipe, require_same_module, versions_of
@@ -332,7 +333,7 @@ def build_module(recipe: Recipe, allow: Collection[str] = ()) -> Any:
         ModelError: The factory is not allowed, or it makes no module.
     """
     recipe.require_allowed(allow)
-    with torch.random.fork_rng():
+    with restoring_generators():
         torch.manual_seed(0)
         return recipe.make(allow)
 
@@ -479,7 +480,7 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
     recipe = Recipe(factory, args, trained, lora)
     recipe.require_allowed()
     loss = fields["loss"].string("|".join((*LOSSES, OWN)), f"one of {', '.join((*LOSSES, OWN))}")
-    with torch.random.fork_rng():
+    with restoring_generators():
         torch.manual_seed(0)  # adapters draw numbers, too: the same file gives the same task
         return describe_torch_model(
             build_module(recipe),

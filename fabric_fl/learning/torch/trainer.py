@@ -26,7 +26,7 @@ from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
-from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, ConstantSeedCheck, seeded
+from fabric_fl.learning.seeding import ConstantSeedCheck, seeded
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
@@ -265,7 +265,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         self._read(task)
         module = self._prepared(task, model)
         module.load(model)
-        with self._seeded(self._seed_of_rank(seed)), _reporting_out_of_memory():
+        with seeded(self._seed_of_rank(seed), task.seed_key), _reporting_out_of_memory():
             if task.privacy is not None:
                 train_module_dp_sgd(task, module, self._data, self._device)
             elif self._fit is None:
@@ -352,7 +352,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         module.train()
         (batch,) = self._data.batches([np.arange(min(2, len(self._data)))])
         learnt = [(name, part) for name, part in module.parts() if part.requires_grad]
-        with self._seeded(0), suppress(DataError):  # A normalisation cannot train on a single example.
+        with seeded(0), suppress(DataError):  # A normalisation cannot train on a single example.
             loss, _, _ = self._forward(task, module, to_device(batch, self._device))
             slopes = torch.autograd.grad(loss, [part for _, part in learnt], allow_unused=True)
             if idle := [name for (name, _), slope in zip(learnt, slopes, strict=True) if slope is None]:
@@ -438,14 +438,6 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
             return nullcontext()
         context: AbstractContextManager[Any] = torch.autocast(self._device.type, torch.bfloat16)
         return context
-
-    @contextmanager
-    def _seeded(self, seed: int) -> Iterator[None]:
-        """Seed the random generators of Python, numpy and PyTorch for the `with` block, and restore them after it."""
-        kind = self._device.type
-        devices, forked = ((), "cuda") if kind == "cpu" else (None, kind)
-        with GLOBAL_RNG_LOCK, torch.random.fork_rng(devices, device_type=forked), seeded(seed):
-            yield
 
 
 @contextmanager

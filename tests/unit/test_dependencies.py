@@ -29,7 +29,7 @@ DISTRIBUTIONS = {
     "yaml": "pyyaml",
 }
 """The packages that are not installed under their own name."""
-BROUGHT_BY_USERS = {"jax", "keras", "peft"}
+BROUGHT_BY_USERS = {"jax", "keras", "onnx", "peft"}
 """Libraries of users' models. We import them only inside functions, and an error says how to install one."""
 
 

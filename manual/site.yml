@@ -49,6 +49,7 @@ nav:
       - How a round works: rounds.md
       - Train:
           - own-code.md
+          - study.md
           - own-library.md
           - TensorFlow Federated: tff.md
           - models.md

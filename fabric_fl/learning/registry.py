@@ -60,8 +60,10 @@ MODELS: Mapping[str, str] = {
 AUXILIARY: Mapping[str, str] = {
     "counts": "fabric_fl.analyses.jobs.auxiliary_kinds:CountsKind",
     "worth": "fabric_fl.analyses.jobs.auxiliary_kinds:BenefitKind",
+    "column-statistics": "fabric_fl.analyses.jobs.auxiliary_kinds:ColumnsKind",
+    "model-evaluation": "fabric_fl.learning.evaluation_task:EvaluationKind",
 }
-"""The helper tasks that count records before a task on tables, and measure the common model's benefit after it."""
+"""The tasks around training: counts and statistics of columns before it, and the benefit and evaluations after it."""
 
 STUDIES: Mapping[str, str] = {
     "linear": "fabric_fl.analyses.kinds.regressions:Linear",

@@ -17,6 +17,7 @@ from operator import add
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import called, listed
+from fabric_fl.tasks.taskgroup import EVALUATION
 from fl_chaincode.records import CANCELLED, MASKING, Declaration, Head, Task
 
 Weights = Mapping[tuple[str, str], int]
@@ -62,14 +63,15 @@ ShownError = ExposureError
 def masked_tasks(ledger: FLLedger) -> list[Task]:
     """Return the ledger's secure aggregation tasks that may publish sums of updates, for differencing checks.
 
-    This omits tasks that were cancelled before their first round, and linked analyses, which publish no such sums.
+    This omits tasks that were cancelled before their first round, and those that publish no such sums.
     """
     unopened = unopened_tasks(ledger, CANCELLED)
-    return [
-        task
-        for task in ledger.tasks()
-        if task.masking is not None and task.crossing is None and task.id not in unopened
-    ]
+    return [task for task in ledger.tasks() if task.masking is not None and _has_sums(task) and task.id not in unopened]
+
+
+def _has_sums(task: Task) -> bool:
+    """Return whether a task sums updates from records. A linked analysis does not, and an evaluation sums zeros."""
+    return task.crossing is None and task.model.kind != EVALUATION
 
 
 def unopened_tasks(ledger: FLLedger, status: str) -> frozenset[str]:
@@ -112,7 +114,7 @@ def exposed_updates(
         same: A mapping that gives one value to all purposes that use the same data, as `same_data` returns it.
         weights: Aggregation weights by (task ID, member). If None, each member has the same weight in all tasks.
     """
-    if task.crossing is not None:  # a linked analysis reveals no sum of updates
+    if not _has_sums(task):
         return ()
     known = same or {}
     task, *masked = (

@@ -12,6 +12,7 @@ from fabric_fl._command_text import command_line
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import called, organisations
 from fabric_fl.ledger.status import Action
+from fabric_fl.reporting.joint_task_text import joint_task_text
 from fabric_fl.tasks.taskgroup import BENEFIT, has_rounded_counts, question_name
 from fl_chaincode.records import ADMIT, CANCEL, ON_THE_CHANNEL, ORDERERS, Declaration
 
@@ -207,6 +208,8 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
     kind = task["model"]["kind"]
     name = question_name(task["id"], kind, task.get("data"))
     brings = required_input(task, me)
+    if joint := joint_task_text(task):
+        return joint.call
     if brings == PROGRAM:
         return f'me.train("{name}", data, model=…, fit=…, evaluate=…)' if kind_of(kind).own_code else PROGRAM
     given = {

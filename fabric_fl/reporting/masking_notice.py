@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, called, joined, organisations
 from fabric_fl.ledger.weights import unequal_weights_warning
+from fabric_fl.reporting.joint_task_text import joint_task_text
 from fl_chaincode.records import OPEN, Round, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -17,6 +18,8 @@ def privacy(task: Task) -> str:
         from fabric_fl.reporting.linked_notice import column_privacy  # Imported late, because it loads numpy.
 
         return column_privacy(task)
+    if (joint := joint_task_text(task.to_json())) and joint.readers:
+        return f"updates are zeros: {joint.readers}"
     if task.masking is None:
         return "updates are plain: " + organisations(task.validators) + " can read each of them, never the data"
     pairs = (

@@ -9,6 +9,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.task_config import steps_in, with_steps
 from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
+from fabric_fl.reporting.joint_task_text import joint_task_text
 from fabric_fl.reporting.payments import equal_payment
 from fabric_fl.reporting.validators import quorum_risk
 from fl_chaincode.specification import GUARDED_UPDATES, SETTINGS
@@ -77,6 +78,8 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         analysis = terms and known.hooks.analysis(task["model"]["kind"], task["model"]["architecture"], terms)
     if kind_of(task["model"]["kind"]).results:
         work = [f"Each adds up its own records ({task['model']['kind']}). The result follows from the combined totals."]
+    if joint := joint_task_text(task):
+        work = [joint.work]
     if task.get("crossing"):
         kind = task["model"]["kind"].partition("-")[2]
         work = [f"The four compute a {kind} regression together, over columns that different organisations hold."]
@@ -99,10 +102,13 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         lines.append(
             "No single organisation can read another's columns. Any two of the four together can read everything."
         )
+    elif readers and joint and joint.readers:
+        lines.append(f"{capitalised(joint.readers)}.")
     elif readers and task.get("masking"):
         groups = count_of(task["masking"]["groups"], "group")
-        if analysis:
-            lines += ["Members read only the combined totals.", *(f"{capitalised(it)}." for it in analysis.reveals())]
+        if analysis or joint:
+            lines.append("Members read only the combined totals.")
+            lines += (f"{capitalised(it)}." for it in (analysis.reveals() if analysis else ()))
         else:
             lines.append(f"Updates are masked in {groups}: no single organisation can read another's update.")
         sizes = map(len, task["masking"].get("members") or ())

@@ -8,6 +8,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import LedgerFormatError
 from fabric_fl.ledger.display_names import organisations
 from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.joint_task_text import joint_task_text
 from fabric_fl.reporting.masking_notice import privacy, reader_clauses
 from fabric_fl.reporting.model_quality import terms_of
 from fl_chaincode.records import Task
@@ -41,7 +42,9 @@ def who_learns(task: Task, member: str | None, known: MaskedTasks | None = None)
 def _visibility_clauses(task: Task, member: str | None, known: MaskedTasks | None) -> Iterator[tuple[str, str]]:
     """Yield the (level, phrase) pairs that `who_learns` returns."""
     counts = kind_of(task.model.kind).is_counting
-    if task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
+    if (joint := joint_task_text(task.to_json())) and joint.readers:
+        yield SINGLE, joint.readers
+    elif task.masking is None or task.crossing is not None or not (counts or kind_of(task.model.kind).results):
         single, two = (privacy(task), "") if member is None else reader_clauses(task, member)
         yield SINGLE, single
         if two:

@@ -21,6 +21,8 @@ from fl_chaincode.records import CANCELLED, RUNNING, Head, Task
 
 COUNTS, CURVES, BENEFIT = "counts", "survival", "worth"
 """The kinds of model of the auxiliary tasks: initial counts, survival curves and benefit."""
+COLUMNS, EVALUATION = "column-statistics", "model-evaluation"
+"""The kinds of the tasks that `Participant.column_statistics` and `evaluate_everywhere` create."""
 COUNTING = "counting"
 """The state of a question whose main task does not exist yet."""
 

@@ -89,6 +89,12 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         FabricFLError: There is no such analysis, or its model fit has not converged yet.
     """
     task = ledger.task(name)
+    if task.data is None:
+        raise FabricFLError(
+            f"{name} is no analysis of a table with a schema, so no paper can be written about it",
+            code="FL-MODEL-KIND",
+            remedy="`fabric-fl report TASK --out FILE` writes a report on any task.",
+        )
     report = _latest_report(ledger, task, models)
     if report is None or not report.records:
         raise FabricFLError(

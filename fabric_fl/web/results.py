@@ -24,7 +24,7 @@ from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.plugins import AddedKindError
 from fabric_fl.reporting.best_model import number_to_use
 from fabric_fl.reporting.model_quality import terms_of
-from fabric_fl.tasks.taskgroup import Question
+from fabric_fl.tasks.taskgroup import EVALUATION, Question
 from fabric_fl.web.backend import Organisation
 from fabric_fl.web.queries import task_outcome
 from fabric_fl.web.views.downloads import file_name
@@ -171,6 +171,8 @@ def use_command(task: Mapping[str, Any]) -> str:
     results, or downloads the weights.
     """
     name, kind = task["id"], kind_of(task["model"]["kind"])
+    if task["model"]["kind"] == EVALUATION:  # Its model is only a zero.
+        return f"fabric-fl scores {name}"
     if can_predict(task) and not kind.results:
         return f"fabric-fl models predict {name} --data FILE.csv --out predictions.csv"
     # The members of a numpy task may lack TensorFlow, which its export for Keras needs.

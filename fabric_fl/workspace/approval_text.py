@@ -23,6 +23,7 @@ from fabric_fl.data.schema import Number
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, called, capitalised, listed, named
 from fabric_fl.ledger.masked_weights import MaskedTasks
+from fabric_fl.reporting.joint_task_text import joint_task_text
 from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.task_text import sentences, thousands
 from fabric_fl.reporting.visibility import SEVERAL, SINGLE, TWO, who_learns
@@ -38,6 +39,9 @@ _MAX_GROUPS = 5
 """The number of small groups that the text lists."""
 _MAX_LISTED_COLUMNS = 8
 """The number of unused columns that the text lists."""
+_MASKED = (
+    "All of these are masked: random numbers hide them, and cancel out when the totals of all organisations are added."
+)
 OTHERS, TOGETHER = "Any other member, acting alone", "Several members, if they collude"
 KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the consortium"
 
@@ -285,6 +289,10 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
     if task.crossing is not None:
         yield from _sentences_on_linked_data_sent(preview)
         return
+    if joint := joint_task_text(task.to_json()):
+        yield joint.sent
+        yield from [_MASKED] * (task.masking is not None and not joint.readers)
+        return
     is_counting = kind_of(task.model.kind).is_counting
     if preview is not None and preview.counts:
         protection = (
@@ -317,10 +325,7 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
     if holds_out and task.masking is not None and preview is not None and preview.held_out:
         yield "After the last model: its errors on your held-out records, and those of your own model."
     if task.masking is not None:
-        yield (
-            "All of these are masked: random numbers hide them, and cancel out when the totals of all organisations "
-            "are added."
-        )
+        yield _MASKED
     if kind_of(task.model.kind).own_code:
         yield (
             "Your organisation's own code computes the update, so fabric-fl cannot see which records it uses. It does "
@@ -351,6 +356,9 @@ def _totals_phrase(task: Task) -> str:
 
 def _what_members_learn(task: Task, preview: DisclosurePreview | None) -> Iterator[str]:
     """Yield sentences for an approver about what every member of the consortium learns from a task."""
+    if joint := joint_task_text(task.to_json()):
+        yield joint.known
+        return
     is_counting = kind_of(task.model.kind).is_counting
     if is_counting:
         yield "How the values of each column are spread among the records of all who take part."

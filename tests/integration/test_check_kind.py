@@ -89,7 +89,8 @@ def arrays():
 
 def test_this_file_has_a_case_for_every_kind():
     """That of `torch` is in tests/libraries."""
-    assert {*KINDS, *CROSSED} == {*ANALYSES, *LINKED, "keras", "numpy-mlp", "counts", "worth", "weights", "torch"}
+    others = {"counts", "worth", "column-statistics", "model-evaluation"}
+    assert {*KINDS, *CROSSED} == {*ANALYSES, *LINKED, "keras", "numpy-mlp", "weights", "torch", *others}
 
 
 @pytest.mark.parametrize("kind", ANALYSES)

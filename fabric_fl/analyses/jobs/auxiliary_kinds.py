@@ -1,4 +1,4 @@
-"""The `ModelKind` classes (fixed task settings and trainer) of the one-round tasks before and after a task on tables.
+"""The `ModelKind` classes (fixed task settings and trainer) of the tasks that add up totals around training.
 
 Commands that only list tasks load this module, so each method imports what it needs itself.
 """
@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl.analyses.registry import planned_analysis
+from fabric_fl.learning.columns.plan import ROUNDS
 from fabric_fl.learning.model_kind import AnalysisHooks, ModelKind
 from fabric_fl.learning.registry import MASKED_SUMS, SUMS
 
@@ -65,3 +66,26 @@ class BenefitKind(TotalsKind):
         from fabric_fl.analyses.jobs.benefit import benefit_report
 
         return benefit_report(task, model)
+
+
+class ColumnsKind(ModelKind):
+    """The task of `Participant.column_statistics`. It needs no schema, so only a program can take part."""
+
+    task: Mapping[str, Any] = {
+        **{name: value for name, value in MASKED_SUMS.items() if name != "masking"},
+        "rounds": ROUNDS,
+        "budget": 0,
+    }
+    everybody = True
+    continues = False
+    holds_out = False
+
+    def adapter(self, trainer: Trainer, private: Path) -> Trainer:
+        from fabric_fl.analyses.jobs.columns import ColumnsTrainer
+
+        return ColumnsTrainer(trainer, private)
+
+    def results(self, task: TrainingTask, model: ModelBlob) -> Report:
+        from fabric_fl.analyses.jobs.columns import columns_report
+
+        return columns_report(task, model)

@@ -168,7 +168,7 @@ def with_decimals(value: Any) -> Any:
     return parts | {
         f"{name}_decimal": _from_millionths(part)
         for name, part in value.items()
-        if name in _MILLIONTHS and part is not None
+        if name in _MILLIONTHS and not isinstance(part, list | tuple | None)  # A task's `metrics` are names.
     }
 
 

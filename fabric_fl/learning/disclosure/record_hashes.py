@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hmac
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
@@ -49,6 +50,12 @@ class RecordHasher:
         words = (_canonical_value(column, value) if value != missing_in(values) else "" for value in kinds.tolist())
         name = heading(column.name)
         return np.array([self.of(name, column.kind, word) for word in words], np.uint64)[places]
+
+    def numbers(self, name: str, values: npt.NDArray[np.float64]) -> Hashes:
+        """Return the hashes that `column` gives these numbers under the heading `name`. NaN is a missing value."""
+        kinds, places = np.unique(values + 0.0, return_inverse=True)  # The sum turns -0 into 0.
+        words = ("" if math.isnan(value) else str(Decimal(repr(value)).normalize()) for value in kinds.tolist())
+        return np.array([self.of(name, Number.kind, word) for word in words], np.uint64)[places]
 
     def patients(self, fingerprints: Integers) -> Hashes:
         """Return a keyed hash of each record's patient identifier; 0 for a record without one.

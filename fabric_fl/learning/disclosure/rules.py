@@ -36,12 +36,16 @@ class OwnRules:
         Raises:
             DataError: The task's minimum is lower than the organisation allows (FL-DATA-LEAST).
         """
-        if schema.least >= (self.least or DEFAULT_MIN_COUNT):
+        return self.require_min_count(schema.least, task, " in its schema")
+
+    def require_min_count(self, least: int, task: str, where: str = "") -> str:
+        """Check a task's minimum group size `least`, as `require_least` does. `where` says where the task has it."""
+        if least >= (self.least or DEFAULT_MIN_COUNT):
             return ""
         if self.least is None:
-            return f"{task} has `least: {schema.least}` in its schema: its totals can describe fewer people than usual."
+            return f"{task} has `least: {least}`{where}: its totals can describe fewer people than usual."
         raise DataError(
-            f"{task} has `least: {schema.least}` in its schema, and your participant.json asks for {self.least}",
+            f"{task} has `least: {least}`{where}, and your participant.json asks for {self.least}",
             code="FL-DATA-LEAST",
             remedy='Ask the creator for a larger `least`, or change "least" in participant.json. Nothing was sent.',
         )

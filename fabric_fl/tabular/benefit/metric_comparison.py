@@ -82,10 +82,10 @@ class MetricComparison:
 
     def __str__(self) -> str:
         lines = [f"Model {self.model} of {self.task}, beside a model that was trained on your data only:"]
-        for name in (name for name in self.common if name in self.own):
+        for name in sorted(self.common.keys() & self.own.keys(), key=lambda name: (name != "loss", name)):
             line = f"{name}: {self.common[name]:.3g} beside {self.own[name]:.3g}"
-            if name in self.intervals:
-                low, high = self.intervals[name]
+            low, high = self.intervals.get(name, (0, 0))
+            if low < high:  # If the records show no spread, that does not make the difference certain.
                 line += f" (95% interval of the difference: {low:+.2g} to {high:+.2g})"
             lines.append(line)
         return "\n".join([*lines, self.sentence])

@@ -52,6 +52,8 @@ class AnswerPage(Page):
     """Its calculator, if the question asks for a prediction."""
     has_calculator: bool
     """Whether the model has a calculator, here or on a separate page."""
+    has_paper: bool
+    """Whether a paper can be written, which needs a schema."""
     flow: Flow | None
     """How many people were available, excluded and analysed; None if the analysis does not count them."""
     limits: tuple[str, ...]
@@ -110,6 +112,7 @@ def answer_page(view: View, question: Question) -> AnswerPage:
         pictures=drawn,
         ward=ward,
         has_calculator=is_settled and analysis is not None and analysis.has_calculator,
+        has_paper=is_settled and task.data is not None,
         flow=report.flow if report is not None and isinstance(report.flow, Flow) else None,
         limits=tuple(analysis.limits(report)) if analysis and report and is_settled else (),
         methods="" if report is None else methods(task, ledger.head(task.id), report),

@@ -44,6 +44,10 @@ def test_with_decimals_adds_a_decimal_for_each_value_in_millionths():
     }
 
 
+def test_with_decimals_leaves_the_names_of_a_tasks_metrics_as_they_are():
+    assert with_decimals({"metrics": ["auc"]}) == {"metrics": ["auc"]}
+
+
 class Terminal(io.StringIO):
     """Keep what is on the screen: only the few codes that are used."""
 

@@ -25,7 +25,7 @@ def build():
 def fit(model, job):
     x, y = job.data
     for rows in job.batches():
-        error = x[rows] @ model["w"] + model["b"] - y[rows]
+        error = x[rows] @ model["w"] + model["b"] - y[rows] + np.random.normal(0, 0.1)
         model["w"] -= 0.1 * x[rows].T @ error / len(rows)
         model["b"] -= 0.1 * error.mean()
     job.log(last=len(x))
@@ -79,6 +79,7 @@ def test_a_small_organisation_is_told_its_gain_and_nothing_else_changes(network)
     me.create_task("t", fl.weights_of(build, local="b"), rounds=4, training={"steps": 10})
     result = network.train("t", data, holdout=dict.fromkeys(data, held_out), **CODE)
     files = {path: path.read_bytes() for path in me.private.rglob("*") if path.is_file()}
+    tasks = me.ledger.tasks()
 
     compared = me.compare("t", 4)
 
@@ -89,6 +90,7 @@ def test_a_small_organisation_is_told_its_gain_and_nothing_else_changes(network)
         "records, but not for chance in training."
     )
     assert {path: path.read_bytes() for path in me.private.rglob("*") if path.is_file()} == files
+    assert me.ledger.tasks() == tasks
     assert me.evaluate(result.committed)["loss"] == compared.common["loss"]
 
 

@@ -1,0 +1,117 @@
+"""Choose the records and columns that an organisation adds to common statistics, and keep their totals."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from functools import cached_property
+from pathlib import Path
+
+import numpy as np
+
+from fabric_fl.data.values import Mask
+from fabric_fl.data.words import heading
+from fabric_fl.learning.columns.values import Columns, exact_totals
+from fabric_fl.learning.disclosure.cohort_difference import CohortDifference
+from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
+from fabric_fl.learning.disclosure.populations import Patients
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.learning.no_data import NoData
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+_NAMED = 5  # A notice names at most so many columns.
+
+
+class OwnTotals(NoData):
+    """An organisation's columns in one task. It stands in for the trainer, and the task's kind asks it for `totals`.
+
+    As in an analysis, the records differ from those of each earlier task in at least `least` of them, or in none.
+
+    Args:
+        task: ID of the task.
+        columns: The organisation's records.
+        least: The fewest values with which it fills a column.
+        private: Its private folder.
+        notify: Is told which records and columns are excluded.
+    """
+
+    def __init__(self, task: str, columns: Columns, least: int, private: Path, notify: Callable[[str], None]) -> None:
+        self._task, self._columns, self._least, self._notify = task, columns, least, notify
+        self._file, self._guard = private / task / "totals.json", DifferencingGuard(private)
+        self._study = f"{task}\ncolumn statistics"
+        folded = [heading(name) for name in columns.names]
+        self._keys = folded if len(set(folded)) == len(folded) else list(columns.names)
+
+    def rehearse(self) -> None:
+        """Choose the records without recording that, or notify the user if other ones were already sent.
+
+        Raises:
+            DataError: Too many records would have to be excluded (FL-DATA-EARLIER).
+        """
+        if not self._file.exists():
+            self._choose()
+        elif json.loads(self._file.read_text())["data"] != self._digest:
+            self._notify(
+                f"{self._task} began with other data of yours, and its statistics come from those. For the present "
+                "data, choose another ID."
+            )
+
+    def totals(self) -> list[tuple[int, int, int]]:
+        """Return the `exact_totals` to send, with zeros for a column that is not filled. They never change again."""
+        with self._guard.locked():
+            if not self._file.exists():
+                read, taken, filled, notices = self._choose()
+                totals = exact_totals(np.where(filled, self._columns.values[taken], np.nan))
+                if filled.any():
+                    self._guard.begin(self._study, self._task, read, self._least, compare=False)
+                self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+                text = json.dumps({"data": self._digest, "totals": totals})
+                write_atomically(self._file, text, mode=PRIVATE, durable=True)
+                for notice in notices:
+                    self._notify(notice)
+        return [(count, total, squares) for count, total, squares in json.loads(self._file.read_text())["totals"]]
+
+    @cached_property
+    def _digest(self) -> int:
+        return self._guard.hasher.of(np.sort(self._read.combined_hashes(sorted(self._read.columns))).tobytes())
+
+    @cached_property
+    def _read(self) -> RecordHashes:
+        named = zip(self._keys, self._columns.values.T, strict=True)
+        hashes = {key: self._guard.hasher.numbers(key, values) for key, values in named}
+        return RecordHashes(hashes, np.zeros(len(self._columns.values), np.uint64))
+
+    def _choose(self) -> tuple[RecordHashes, Mask, Mask, list[str]]:
+        """Return the hashes of what is sent, masks of its records and of its columns, and why others are excluded."""
+        choice = self._guard.choose(self._study, self._read, self._least)
+        read = self._read.take(choice.taken)
+        is_large = np.count_nonzero(~np.isnan(self._columns.values[choice.taken]), axis=0) >= self._least
+        is_close = np.isin(self._keys, list(self._nearly_as_before(read))) & is_large
+        filled = is_large & ~is_close
+        notices = [f"{len(read):,} of your {len(self._read):,} records take part in {self._task}. {choice.why}"]
+        notices = notices if choice.why else []
+        for excluded, why in (
+            (~is_large, f"it has fewer than {self._least} values there"),
+            (is_close, "too few of its values there differ from those of an earlier task"),
+        ):
+            if names := [name for name, is_out in zip(self._columns.names, excluded, strict=True) if is_out]:
+                listed = ", ".join(names[:_NAMED]) + (f" and {len(names) - _NAMED} more" if names[_NAMED:] else "")
+                notices.append(f"In {self._task}, your organisation adds nothing to {listed}: {why}.")
+        sent = {key: read.columns[key] for key, is_filled in zip(self._keys, filled, strict=True) if is_filled}
+        return RecordHashes(sent, read.people), choice.taken, filled, notices
+
+    def _nearly_as_before(self, read: RecordHashes) -> Iterator[str]:
+        """Yield the columns that differ from an earlier task's in a few values, as if most new records lack them."""
+        patients = Patients()
+        for earlier in self._guard.others(self._study):
+            if not patients.can_be_subtracted(read, earlier) or patients.are_strangers(read, earlier):
+                continue
+            difference = CohortDifference.of(read, earlier.read)
+            lost = np.ones(len(earlier.read), np.bool_)
+            lost[difference.pairs[difference.pairs >= 0]] = False
+            for key, changed in difference.changed.items():
+                (missing,) = self._guard.hasher.numbers(key, np.array([np.nan]))
+                new = np.count_nonzero(read.columns[key][difference.pairs < 0] != missing)
+                gone = np.count_nonzero(earlier.read.columns[key][lost] != missing)
+                if 0 < max(new, gone) + np.count_nonzero(changed) < max(self._least, earlier.least):
+                    yield key

@@ -369,6 +369,26 @@ def test_layers_may_be_followed_by_changes_in_place(clipped_sum):
     assert clipped_sum(plain, Residual(in_place=True), clip=0.7) == pytest.approx(expected, abs=1e-4)
 
 
+class Attending(nn.Module):
+    """The first layer's output reaches the loss through attention, which has no second derivative."""
+
+    def __init__(self):
+        super().__init__()
+        torch.manual_seed(0)
+        self.first, self.last = nn.Linear(4, 16), nn.Linear(16, 2)
+
+    def forward(self, x):
+        tokens = self.first(x).view(-1, 1, 2, 8)
+        attended = functional.scaled_dot_product_attention(tokens, tokens, tokens).flatten(1)
+        return self.last(attended) + attended[:, :2]
+
+
+def test_a_loss_that_mixes_records_is_also_found_after_fused_attention(clipped_sum):
+    assert clipped_sum(plain, Attending()) == pytest.approx(one_by_one(Attending(), range(30), 1), abs=1e-4)
+    with pytest.raises(TrainerError, match="mixes the records"):
+        clipped_sum(with_loss(cox), Attending())
+
+
 class Narrow(nn.Module):
     def __init__(self, width):
         super().__init__()

@@ -82,8 +82,8 @@ class LossCheck:
                 remedy=_PLAIN_MEAN,
             )
         self._uses_size_again.append(any(path.power and path.power - path.is_averaged != -1 for _, path in ends))
-        if not self._is_independent:
-            outputs = [torch.autograd.graph.GradientEdge(*edge) for edge in dict(ends) if _has_records(edge, records)]
+        outputs = [torch.autograd.graph.GradientEdge(*edge) for edge in dict(ends) if _has_records(edge, records)]
+        if outputs and not self._is_independent:
             self._is_independent = _require_independent_records(losses, gradients, outputs)
 
     def require_one_division(self) -> None:
@@ -157,8 +157,9 @@ def _require_independent_records(losses: Sequence[Any], gradients: Sequence[Any]
         for direction in directions:
             direction[half:] = 0
         changes = differentiate(slopes, outputs, directions, retain_graph=True, allow_unused=True)
-    except RuntimeError:  # PyTorch has no second derivative of some functions, such as `ctc_loss`.
-        return True
+    except RuntimeError:  # PyTorch has no second derivative of some functions, such as fused attention and `ctc_loss`.
+        last = max(outputs, key=lambda output: output.node._sequence_nr())  # No trained layer follows this one.
+        return len(outputs) == 1 or _require_independent_records(losses, gradients, [last])
     own, others = (
         math.hypot(*(float(change[rows].nan_to_num(0, 0, 0).norm()) for change in changes if change is not None))
         for rows in (slice(half), slice(half, None))

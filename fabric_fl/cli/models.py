@@ -147,7 +147,8 @@ def export(
         model = CommittedModel(record, wanted, weights.digest, read_model(weights.path, weights.digest, weights.size))
         step = None if state is None else read_state(state.path, state.digest, state.size)
         written = import_object(exported.write)(place, record, wanted, model.weights, step)
-        notice = is_file and label_and_prove(place, target, model, partial(session.ledger.receipt, task, wanted))
+        receipt = partial(session.ledger.receipt, task, wanted)
+        notice = is_file and label_and_prove(place, target, model, receipt, exported)
     value = {"task": task, "model": wanted, "digest": weights.digest}
     if not is_file:
         out.text(str(written), value | {"folder": str(target), "version": wanted})

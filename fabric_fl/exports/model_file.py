@@ -60,7 +60,7 @@ def weights_file(path: Path) -> Path | None:
 
 
 def proof_beside(path: Path) -> Path:
-    """Return the path of the file that holds a proof for which an archive's comment has no room."""
+    """Return the path of the file that holds the label and the proof if the model's own file has no room."""
     return path.with_name(f"{path.name}.proof.json")
 
 
@@ -97,12 +97,13 @@ def open_model_file(path: Path) -> Iterator[ModelFile]:
         with ExitStack() as stack:
             file = stack.enter_context(path.open("rb"))
             if path.suffix == SAFETENSORS:
-                yield ModelFile(*read_safetensors(file))
+                arrays, metadata = read_safetensors(file)
+                yield ModelFile(arrays, _label_with_proof(metadata, path))
                 return
             if file.read(4) != b"PK\x03\x04":  # `np.load` would read what comes before the archive.
                 raise ValueError("it is not a ZIP archive")
             archive = stack.enter_context(zipfile.ZipFile(file))
-            label = _label_of_archive(archive, path)
+            label = _label_with_proof(json.loads(archive.comment) if archive.comment.startswith(b"{") else {}, path)
             if path.suffix == NPZ:
                 yield ModelFile(read_npz(archive), label)
             else:
@@ -112,9 +113,12 @@ def open_model_file(path: Path) -> Iterator[ModelFile]:
         raise ValueError(str(error) or "it is cut short") from error
 
 
-def _label_of_archive(archive: zipfile.ZipFile, path: Path) -> dict[str, Any]:
-    label: dict[str, Any] = json.loads(archive.comment) if archive.comment.startswith(b"{") else {}
-    if PROOF not in label and proof_beside(path).is_file():
-        with proof_beside(path).open(encoding="utf-8") as file:
-            label[PROOF] = file.read(PROOF_LIMIT + 1)
-    return label
+def _label_with_proof(label: dict[str, Any], path: Path) -> dict[str, Any]:
+    """Return a file's own label, completed by the one beside the file if it has no proof."""
+    if PROOF in label or not proof_beside(path).is_file():
+        return label
+    with proof_beside(path).open(encoding="utf-8") as file:
+        text = file.read(2 * PROOF_LIMIT)  # JSON escapes the proof's quotation marks.
+    if not text.startswith("{"):
+        raise ValueError(f"{proof_beside(path).name} is not a JSON object")
+    return {**json.loads(text), **label}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import logging
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -25,6 +26,7 @@ from fabric_fl.exports.model_file import (
 )
 from fabric_fl.exports.proof import Proof
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.model_kind import Export
 from fabric_fl.learning.models.array_files import NPZ, SAFETENSORS, write_arrays
 from fabric_fl.learning.own_code.whole_model import whole_model
 from fabric_fl.learning.registry import kind_of
@@ -63,20 +65,26 @@ def save(path: Path, model: CommittedModel, build: Callable[[], Any], receipt: C
         )
     with new_file(path) if path.suffix else new_folder(path) as place:
         writers[path.suffix](place)
-        notice = label_and_prove(place, path, model, receipt)
+        exports = kind_of(model.task.model.kind).exports.values()
+        form = next((each for each in exports if each.suffix == path.suffix), None)
+        notice = label_and_prove(place, path, model, receipt, form)
     for sentence in filter(None, (notice, personal_layers_notice(model))):
         logger.warning("%s", sentence)
     return path
 
 
-def label_and_prove(place: Path, target: Path, model: CommittedModel, receipt: Callable[[], Receipt]) -> str:
-    """Add the label and the proof to an exported model; return a sentence on why it has no proof, or else "".
+def label_and_prove(
+    place: Path, target: Path, model: CommittedModel, receipt: Callable[[], Receipt], form: Export | None
+) -> str:
+    """Add the label and the proof to an exported model; return "", or a sentence on why the proof is not in it.
 
     Args:
         place: The file or folder that was written.
         target: The path that it will have.
         model: The committed model.
         receipt: Returns the model's receipt.
+        form: The kind's export format, if one has written it. Another package's file is not changed, because its
+            reader may expect the very bytes.
     """
     label = {TASK: model.task.id, NUMBER: str(model.number), DIGEST: model.digest}
     file, obstacle = weights_file(place), ""
@@ -92,8 +100,10 @@ def label_and_prove(place: Path, target: Path, model: CommittedModel, receipt: C
             obstacle, remedy = error.message, f" {ReceiptError.remedy}"
         else:
             obstacle = _add_proof(label, file, model, signed)
-    if file is not None and not add_label(file, label):
-        write_atomically(proof_beside(target), label[PROOF])
+    is_ours = form is None or str(form.write).startswith("fabric_fl.")
+    is_inside = file is not None and is_ours and add_label(file, label)
+    if PROOF in label and not is_inside:
+        write_atomically(proof_beside(target), json.dumps(label))
         return f"{target} has no room for its proof, which is in {proof_beside(target)}. Pass on both files."
     return f"{target} carries no proof, because {obstacle}.{remedy}" if obstacle else ""
 

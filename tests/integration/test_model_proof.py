@@ -21,7 +21,8 @@ from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.cli import main
 from fabric_fl.exports.proof import Proof
 from fabric_fl.exports.verification import verify_model
-from fabric_fl.learning import SavedModel, describe_mlp
+from fabric_fl.learning import Export, SavedModel, describe_mlp
+from fabric_fl.learning.registry import KINDS
 from fabric_fl.ledger import receipts
 from fabric_fl.ledger.receipts import ReceiptError
 from hlf import protoutil
@@ -299,6 +300,19 @@ def test_a_proof_that_is_too_long_for_an_archive_goes_beside_it(network, tmp_pat
     assert len(verify_model(file).covered) == 500
     (tmp_path / "long.npz.proof.json").unlink()
     assert "carries no proof" in failure(file)
+
+
+def test_another_packages_file_keeps_its_bytes_and_gets_its_proof_beside_it(network, results, tmp_path, monkeypatch):
+    def write(place, _task, _number, model, _state):
+        place.write_bytes(encode(model))
+
+    monkeypatch.setattr(KINDS["weights"], "exports", {"arrays": Export(write, ".safetensors")})
+    file = tmp_path / "model.safetensors"
+
+    done = run("models", "export", "study", "--out", file, "--profile", network["East"].profile)
+
+    assert done.stdout == f"{results['study'].digest}  {file}\n"
+    assert verify_model(file).covered == ("000:query", "001:value", "002:the_bias")
 
 
 def test_a_described_model_verifies_as_flmodel_without_its_tasks_record(network, tmp_path):

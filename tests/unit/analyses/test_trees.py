@@ -10,6 +10,7 @@ from fabric_fl.analyses.boosting.xgboost import to_xgboost
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.regression.design_matrix import in_units
 from fabric_fl.data.values import missing_in
+from fabric_fl.exports.model_file import add_label
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 
@@ -67,13 +68,16 @@ def test_the_same_records_dealt_to_other_organisations_grow_the_same_trees(loans
     assert np.array_equal(fewer.grown(other).leaves, study.grown(model).leaves[:20])
 
 
-def test_exported_trees_give_xgboost_the_same_margins(loans):
+def test_exported_trees_give_xgboost_the_same_margins(loans, tmp_path):
     import xgboost
 
     study, tables, model = loans
     records = pooled(study, tables)
     exported = xgboost.Booster()
-    exported.load_model(bytearray(to_xgboost(study, model).encode()))
+    (tmp_path / "trees.json").write_text(to_xgboost(study, model))
+    add_label(tmp_path / "trees.json", {"fabric-fl.task": "loans"})
+    exported.load_model(tmp_path / "trees.json")
+    assert exported.attr("fabric-fl.task") == "loans"
     data = xgboost.DMatrix(in_columns(study, records), feature_names=exported.feature_names)
     assert np.abs(exported.predict(data, output_margin=True) - margins(study, model, records)).max() < 1e-5
     assert np.abs(exported.predict(data) - study.predictions(model, records)).max() < 1e-5

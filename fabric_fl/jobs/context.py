@@ -77,13 +77,16 @@ class RunOptions:
 
 
 class Pacer(Protocol):
-    """A program that runs beside a job and prepares each round's training, as a Flower App's ServerApp does."""
+    """A program that runs beside a job and prepares each round's training, as a Flower App's ServerApp does.
+
+    If it has an attribute `has_ended` that is true, the job trains no more, and only validates.
+    """
 
     def observe(self, status: TaskStatus) -> None:
         """Note the task's status. The job calls this between its steps."""
 
     def await_turn(self, j: int) -> None:
-        """Return when the organisation may train model `j`. The job holds no lock meanwhile."""
+        """Return when the job may train model `j`, or the program has ended. The job holds no lock meanwhile."""
 
 
 @dataclass
@@ -149,6 +152,11 @@ class OrganisationContext:
     def table(self) -> OwnTable | None:
         """The table of records on which this organisation trains; None if its training data are not a table."""
         return abilities(self.trainer).table
+
+    @property
+    def has_pacer_ended(self) -> bool:
+        """Whether the program that paces the jobs has ended, so that they train no more."""
+        return bool(getattr(self.pacer, "has_ended", False))
 
     def use(self, trainer: Trainer) -> None:
         """Make `trainer` the object that trains and evaluates models for this organisation from now on.

@@ -75,7 +75,7 @@ class TrainerRole:
         publisher: The model publisher, which is synced to disk before an update is submitted.
 
     Attributes:
-        sat_out: The numbers of the masked rounds for which this job had no update, and has told the user why.
+        sat_out: The numbers of the rounds for which this job had no update, and has told the user why.
     """
 
     def __init__(self, context: JobContext, publisher: ModelPublisher) -> None:
@@ -122,6 +122,9 @@ class TrainerRole:
         if sends:
             self.sat_out.discard(round_.number)  # A lost key may have been restored meanwhile.
         if sends and (self._awaits_sponsor(status) or not self._is_update_ready(round_)):
+            return False
+        if sends and not self._await_turn(round_):
+            self.sat_out.add(round_.number)
             return False
         if sends and round_.groups is not None:
             return self._masked.publish(round_)
@@ -177,6 +180,13 @@ class TrainerRole:
         """
         if self._custom is not None and self._custom.fault is not None:
             raise self._custom.fault
+
+    def _await_turn(self, round_: Round) -> bool:
+        """Wait until the job's pacer, if it has one, lets it train in a round; return False if that has ended."""
+        organisation = self._context.organisation
+        if organisation.pacer is not None:
+            organisation.pacer.await_turn(round_.j)
+        return not organisation.has_pacer_ended
 
     def _is_update_ready(self, round_: Round) -> bool:
         if self._context.journal.update(round_.number) is not None:
@@ -422,8 +432,6 @@ class TrainerRole:
         context = self._context
         model = context.models.read(j - 1)
         self._check_trainer_once(model)
-        if context.organisation.pacer is not None:
-            context.organisation.pacer.await_turn(j)
         if self._selection is not None:
             self._selection.begin()
         training = context.training.for_round(

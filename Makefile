@@ -62,7 +62,7 @@ test-libraries: lint-libraries ## the tests with PyTorch, Keras 3, Opacus and Fl
 test-oldest-flower: $(LIBRARIES)/.synced ## Flower Apps with the oldest flwr and cryptography that pyproject.toml accepts
 	@$(BIN)/uv pip install --quiet --no-config --no-deps --python $(LIBRARIES)/bin/python --target $(OLDEST) \
 	  $$(grep -oE '"(flwr|cryptography)>=[0-9.]+' pyproject.toml | sed 's/"//; s/>=/==/')
-	@PYTHONPATH=$(OLDEST) $(LIBRARY_PYTEST) tests/libraries/flower_run_cases.py tests/libraries/flower_strategy_cases.py $(SIDE_BY_SIDE) -p file_by_file $(TEST_OPTIONS)
+	@PYTHONPATH=$(OLDEST) $(LIBRARY_PYTEST) tests/libraries/flower_classic_cases.py tests/libraries/flower_run_cases.py tests/libraries/flower_strategy_cases.py $(SIDE_BY_SIDE) -p file_by_file $(TEST_OPTIONS)
 
 test-all: test ## `make test`, and then the rest
 	@$(MAKE) --no-print-directory test-rest

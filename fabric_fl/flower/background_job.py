@@ -29,10 +29,11 @@ class BackgroundJob:
     Attributes:
         stop: Ends the job when it is set.
         newest: The number of the newest committed model that the job has seen.
+        has_ended: Whether the ServerApp has ended before the task, so that the organisations train no more.
     """
 
     def __init__(self) -> None:
-        self.stop, self.newest = threading.Event(), 0
+        self.stop, self.newest, self.has_ended = threading.Event(), 0, False
         self._allowed, self._turn = 0, ExitStack()
         self._changed = threading.Condition()
         self._result: Future[Result] = Future()
@@ -71,10 +72,10 @@ class BackgroundJob:
         self._note(status.head.j)
 
     def await_turn(self, j: int) -> None:
-        """Wait until the ServerApp has sent its message for the training of model `j`."""
+        """Wait until the ServerApp has sent its message for the training of model `j`, or has ended."""
         self._note(j - 1)
         with self._changed:
-            while not self._changed.wait_for(lambda: self._allowed >= j, _POLL_S):
+            while not self._changed.wait_for(lambda: self._allowed >= j or self.has_ended, _POLL_S):
                 if self.stop.is_set():
                     raise _StoppedError
 
@@ -82,6 +83,12 @@ class BackgroundJob:
         """Let the organisations train model `j`."""
         with self._changed:
             self._allowed = j
+            self._changed.notify_all()
+
+    def end_training(self) -> None:
+        """Let the organisations train no more, but go on validating."""
+        with self._changed:
+            self.has_ended = True
             self._changed.notify_all()
 
     def await_model(self, j: int) -> bool:

@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
+import random
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
 import numpy as np
-from flwr.app import ArrayRecord, ConfigRecord, Message, MetricRecord, RecordDict
+from flwr.app import ArrayRecord, ConfigRecord, MetricRecord
 from flwr.serverapp.strategy import Strategy
 
 from fabric_fl.aggregation.quantisation import Int32
@@ -18,13 +19,17 @@ from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.server_optimizers import server_step, step_for_model
 from fabric_fl.flower.base_grid import BaseGrid
 from fabric_fl.flower.errors import FlowerAppError
-from fabric_fl.flower.hooks import setting_of
+from fabric_fl.flower.hooks import replaced
+from fabric_fl.flower.made_up import MadeUp
 from fabric_fl.flower.messages import arrays_of, common_message, record_of
+from fabric_fl.flower.strategies import count_key_of, name_of, parts_of, replace_model, setting_of, term_of
 from fabric_fl.flower.trial_copy import trial_copy
 from fabric_fl.learning.datasets.convert import Array
 from fl_chaincode.records import Task
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
+PLAIN_STEP = {"step": "fedavg", "learning_rate": "1"}
+"""The server step that only applies the aggregated update."""
 _LEAST_ROUNDS = 30
 _MOST_ARRAYS = 50_000
 """A trial has all of a task's rounds, unless these are more than `_LEAST_ROUNDS` and need more made-up arrays."""
@@ -47,6 +52,9 @@ class Equivalent:
         k: How many nodes the strategy samples for a round.
         is_weighted: False if all updates count the same, which the rule `none` gives if each reports one example.
         evaluation: The strategy's first message for evaluation, packed; None if it sends none.
+        evaluates_always: Whether it sends one in every round.
+        chooses_nodes: Whether it chooses the nodes that train in another way than by lot from all.
+        unset_flags: The flags in the replies that must not be set, or else the strategy gives other models.
     """
 
     server: Mapping[str, Any]
@@ -54,6 +62,9 @@ class Equivalent:
     k: int
     is_weighted: bool
     evaluation: bytes | None
+    evaluates_always: bool
+    chooses_nodes: bool
+    unset_flags: Sequence[str]
 
     def save(self, file: Path) -> None:
         """Write these settings as JSON."""
@@ -79,6 +90,19 @@ class _Round(NamedTuple):
     after: Array
 
 
+class _Trial(NamedTuple):
+    """A strategy's rounds on made-up replies. The other fields are those of `Equivalent`."""
+
+    rounds: list[_Round]
+    evaluation: bytes | None
+    evaluates_always: bool
+    chooses_nodes: bool
+
+
+class _EndsEarlyError(Exception):
+    """A strategy has let no node train after so many rounds of its trial, as one does that stops early."""
+
+
 def equivalent_of(
     strategy: Strategy,
     call: Mapping[str, Any],
@@ -99,8 +123,27 @@ def equivalent_of(
     Raises:
         FlowerAppError: No rule gives the same models, or the strategy sends what a task cannot.
     """
-    name = type(strategy).__name__
-    rounds, evaluation = _run_on_made_up_replies(strategy, call, nodes)
+
+    def compare(guess: MadeUp) -> Equivalent:
+        trial = _run_on_made_up_replies(strategy, call, nodes, guess)
+        unset_flags = [] if guess.is_true else sorted(guess.flags)
+        return Equivalent(*_find_rule(strategy, trial.rounds, task, is_weighted), *trial[1:], unset_flags)
+
+    first = MadeUp()
+    try:
+        return compare(first)
+    except FlowerAppError as refusal:
+        for guess in first.others(has_raised=refusal.__cause__ is not None):
+            with suppress(FlowerAppError):
+                return compare(guess)
+        raise
+
+
+def _find_rule(
+    strategy: Strategy, rounds: Sequence[_Round], task: Task | None, is_weighted: bool | None
+) -> tuple[Mapping[str, Any], Mapping[str, Any], int, bool]:
+    """Return the server step, the aggregation, `k` and the weighting that give the models of a strategy's trial."""
+    name = name_of(strategy)
     k = len(rounds[0].counts)
     if any(len(round_.counts) != k for round_ in rounds):
         remedy = "Sample the same number of nodes in every round."
@@ -111,7 +154,7 @@ def equivalent_of(
         for weighting in (True, False) if is_weighted is None else (is_weighted,):
             for step in steps:
                 if _gives_the_same(rounds, step, rule, is_weighted=weighting):
-                    return Equivalent(step, rule, k, weighting, evaluation)
+                    return step, rule, k, weighting
     if task is not None:
         remedy = f"Use the creator's strategy and settings. `fabric-fl task show {task.id}` has the task's rule."
         raise FlowerAppError(f"your app's {name} gives other models than the rule of {task.id}", remedy=remedy)
@@ -123,7 +166,7 @@ def _server_steps(strategy: Strategy) -> Iterator[dict[str, Any]]:
     adaptive = {"learning_rate": "eta", "epsilon": "tau"}
     moments = adaptive | {"beta_1": "beta_1", "beta_2": "beta_2"}
     from_zero = {"initial_preconditioner_value": "0"}
-    yield {"step": "fedavg", "learning_rate": "1"}
+    yield PLAIN_STEP
     for step, attributes, fixed in (
         ("fedavgm", {"learning_rate": "server_learning_rate", "momentum": "server_momentum"}, {}),
         ("fedadagrad", adaptive, from_zero),
@@ -178,93 +221,113 @@ def _mean_update(aggregation: Mapping[str, Any], updates: Int32, f: int, counts:
     return mean
 
 
-def _run_on_made_up_replies(
-    strategy: Strategy, call: Mapping[str, Any], nodes: Sequence[int]
-) -> tuple[list[_Round], bytes | None]:
-    """Run a copy of a strategy; return its rounds, and its first message for evaluation.
+def _run_on_made_up_replies(strategy: Strategy, call: Mapping[str, Any], nodes: Sequence[int], guess: MadeUp) -> _Trial:
+    """Run a copy of a strategy.
 
     A small part of each array is tried first, which is quick. A strategy that needs the real shapes then gets those.
     """
-    whole = arrays_of(call["initial_arrays"])
+    initial = call["initial_arrays"]
+    whole = arrays_of(initial)
     small = {name: np.array(array[(slice(_SIDE),) * array.ndim]) for name, array in whole.items()}
 
-    def run(arrays: dict[str, Array]) -> tuple[list[_Round], bytes | None]:
+    def run(arrays: dict[str, Array], rounds: int) -> _Trial:
         model = record_of(arrays)
-        with trial_copy(strategy, {id(call["initial_arrays"]): model}) as trial:
-            return _run_trial(trial, model, call, BaseGrid(nodes))
+        try:
+            with trial_copy(strategy, {id(initial): model}) as trial:
+                replace_model(trial, initial, model)
+                _skip_metrics(trial, guess)
+                return _run_trial(trial, model, {**call, "num_rounds": rounds}, BaseGrid(nodes), guess)
+        except _EndsEarlyError as end:  # A shorter trial also has the last round, with huge updates.
+            return run(arrays, end.args[0])
 
-    with contextlib.suppress(Exception):
-        return run(small)
+    with suppress(Exception):
+        return run(small, call["num_rounds"])
     try:
-        return run(whole)
+        return run(whole, call["num_rounds"])
     except FlowerAppError:
         raise
     except Exception as error:
         raise FlowerAppError(
-            f"{type(strategy).__name__} cannot be compared with a task's rules, because on replies that have only "
-            f"arrays and metrics it raises {error!r:.200}",
+            f"{name_of(strategy)} cannot be compared with a task's rules, because on made-up replies it raises "
+            f"{error!r:.200}",
             remedy=_WHAT_WORKS,
         ) from error
 
 
-def _run_trial(
-    trial: Strategy, model: ArrayRecord, call: Mapping[str, Any], grid: BaseGrid
-) -> tuple[list[_Round], bytes | None]:
+def _skip_metrics(trial: Strategy, guess: MadeUp) -> None:
+    """Replace the app's functions that aggregate metrics. They cannot change a model, and often collect a history."""
+    for attributes in (vars(part) for part in parts_of(trial)):
+        for name, kind in (("train_metrics_aggr_fn", MetricRecord), ("fit_metrics_aggregation_fn", ConfigRecord)):
+            if attributes.get(name) is not None:
+                attributes[name] = lambda *_, kind=kind: guess.filled(kind(), 1.0)
+
+
+def _run_trial(trial: Strategy, model: ArrayRecord, call: Mapping[str, Any], grid: BaseGrid, guess: MadeUp) -> _Trial:
     train, evaluate = (ConfigRecord(dict(call.get(name) or {})) for name in ("train_config", "evaluate_config"))
-    rounds, evaluation, random = [], None, np.random.default_rng(0)
+    rounds: list[_Round] = []
+    evaluations: list[bytes | None] = []
+    chooses_nodes, generator = False, np.random.default_rng(0)
     arrays = len(grid.nodes) * (len(model) + model.count_bytes() // 10_000)  # A large array counts as several.
     last = min(call["num_rounds"], max(_LEAST_ROUNDS, _MOST_ARRAYS // arrays))
     numbers = [1, 1] if last == 1 else range(1, last + 1)  # The last one has huge updates, so one must precede it.
     for place, number in enumerate(numbers, 1):
-        if not (messages := list(trial.configure_train(number, model, train, grid))):
-            remedy = "Let nodes train, with a `fraction_train` above 0."
-            raise FlowerAppError(f"{type(trial).__name__} lets no node train in round {number}", remedy=remedy)
+        with _noting_lots(grid.nodes) as lots:
+            messages = list(trial.configure_train(number, model, train, grid))
+        if not messages and number > 1:
+            raise _EndsEarlyError(number - 1)
+        if not messages and rounds:
+            break
+        if not messages:
+            remedy = f"Let nodes train, with a `{term_of(trial, 'fraction_train')}` above 0."
+            raise FlowerAppError(f"{name_of(trial)} lets no node train in round {number}", remedy=remedy)
         common_message(messages, model)
+        chooses_nodes |= {str(message.metadata.dst_node_id) for message in messages} not in lots
         before, f = arrays_of(model), _HUGE_F if place == len(numbers) else _USUAL_F
         # Short and long updates, of small and large nodes, so that any limit or other weighting shows.
-        lengths = random.permutation(np.geomspace(0.01, 2, len(messages)))[:, None] * 2**_USUAL_F
-        updates = np.rint(lengths * random.normal(size=(len(messages), _flat(before).size))).astype(np.int32)
-        counts = tuple(random.permutation(np.geomspace(7, 5000, len(messages))).astype(int).tolist())
+        lengths = generator.permutation(np.geomspace(0.01, 2, len(messages)))[:, None] * 2**_USUAL_F
+        updates = np.rint(lengths * generator.normal(size=(len(messages), _flat(before).size))).astype(np.int32)
+        counts = tuple(generator.permutation(np.geomspace(7, 5000, len(messages))).astype(int).tolist())
         replies = [
-            _reply(trial, message, before, update * 2.0**-f, count, random)
+            guess.reply(
+                message,
+                _trained(before, update * 2.0**-f),
+                MetricRecord({count_key_of(trial): count}),
+                10 ** generator.uniform(-3, 3),
+            )
             for message, update, count in zip(messages, updates, counts, strict=True)
         ]
         aggregated = arrays_of(trial.aggregate_train(number, replies)[0] or record_of(before))
         after = before | {name: aggregated[name] for name in _real(before)}
         rounds.append(_Round(number, _flat(before), updates, f, counts, _flat(after)))
         model = record_of(after)
-        if asked := list(trial.configure_evaluate(number, model, evaluate, grid)):
-            message = common_message(asked, model)
-            evaluation = evaluation or message
-    return rounds, evaluation
+        asked = list(trial.configure_evaluate(number, model, evaluate, grid))
+        evaluations.append(common_message(asked, model) if asked else None)
+    return _Trial(rounds, next(filter(None, evaluations), None), all(evaluations), chooses_nodes)
 
 
-def _reply(
-    strategy: Strategy,
-    message: Message,
-    before: Mapping[str, Array],
-    update: Array,
-    count: int,
-    random: np.random.Generator,
-) -> Message:
+@contextmanager
+def _noting_lots(nodes: Sequence[int]) -> Iterator[list[set[str]]]:
+    """Yield the sets of nodes that are no choice: all, and those that a block draws from all, as Flower does."""
+    everyone, sample = {str(node) for node in nodes}, random.sample
+    lots = [everyone]
+
+    def noting(population: Sequence[Any], k: int, **options: Any) -> list[Any]:
+        drawn = sample(population, k, **options)
+        if len(population) == len(everyone):
+            lots.append({str(getattr(each, "cid", each)) for each in drawn})
+        return drawn
+
+    with replaced(random, "sample", noting):
+        yield lots
+
+
+def _trained(before: Mapping[str, Array], update: Array) -> ArrayRecord:
     trained, start = dict(before), 0
     for name in _real(before):
         array = before[name]
         trained[name] = array - update[start : start + array.size].reshape(array.shape)  # float64, so it is exact
         start += array.size
-    metrics = _AnyMetrics({setting_of(strategy, "weighted_by_key", "num-examples"): count})
-    metrics.made_up = 10 ** random.uniform(-3, 3)
-    content: dict[str, ArrayRecord | MetricRecord | ConfigRecord] = {"arrays": record_of(trained), "metrics": metrics}
-    return Message(RecordDict(content), reply_to=message)
-
-
-class _AnyMetrics(MetricRecord):
-    """A reply's metrics, with a value for every name. A strategy may log one, and differs if it computes with one."""
-
-    made_up: float
-
-    def __getitem__(self, name: str) -> Any:
-        return super().__getitem__(name) if name in self else self.made_up
+    return record_of(trained)
 
 
 def _real(arrays: Mapping[str, Array]) -> list[str]:

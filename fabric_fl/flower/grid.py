@@ -19,12 +19,15 @@ from fabric_fl.flower import task_setup
 from fabric_fl.flower.background_job import BackgroundJob
 from fabric_fl.flower.base_grid import BaseGrid, own_messages_error
 from fabric_fl.flower.comparison import Equivalent, equivalent_of
+from fabric_fl.flower.differences import Notices, log_difference
 from fabric_fl.flower.errors import FlowerAppError
-from fabric_fl.flower.hooks import aggregating_to, replaced, setting_of
-from fabric_fl.flower.messages import ModelForm, arrays_of, common_message, is_close
+from fabric_fl.flower.hooks import replaced
+from fabric_fl.flower.messages import ModelForm, arrays_of, common_message
 from fabric_fl.flower.node import Node, Run
-from fabric_fl.flower.project import Project
+from fabric_fl.flower.project import App
+from fabric_fl.flower.real_rounds import RealRounds
 from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.flower.strategies import count_key_of, numbers_of, replace_model
 from fabric_fl.learning.own_code.models import weights_of
 from fabric_fl.learning.task_config import Scalar, config_of
 from fabric_fl.participant import Participant
@@ -50,6 +53,7 @@ class Part:
         fields: The user's fields for the task; None if another organisation creates it.
         train: Lets the organisations take part. It gets their nodes by MSP ID.
         answering: Returns an organisation's `Node.answer`, which runs in the process in which it trains.
+        is_simulation: Whether its organisations are all that there are.
     """
 
     task: str
@@ -57,10 +61,11 @@ class Part:
     fields: Mapping[str, Any] | None
     train: Train
     answering: Callable[[str, Node], Callable[..., object]] = lambda _msp_id, node: node.answer
+    is_simulation: bool = False
 
 
 class TaskEnded(BaseException):
-    """Ends a ServerApp whose task has ended early. An app's `except Exception` does not catch it."""
+    """Ends a ServerApp whose task has ended before its first model. An app's `except Exception` does not catch it."""
 
 
 class LedgerGrid(BaseGrid):
@@ -69,7 +74,7 @@ class LedgerGrid(BaseGrid):
     The ledger decides which nodes train. Run the ServerApp within `job.servers_turn()`.
 
     Args:
-        project: The app.
+        app: The app.
         config: Its settings.
         part: This process's part in the task.
         inbox: An empty folder for the messages to the nodes.
@@ -77,28 +82,55 @@ class LedgerGrid(BaseGrid):
 
     Attributes:
         job: The organisations' job. It starts with the first message for training.
-        round: The number of the strategy's current round.
+        notices: The run's warnings and differences.
+        round: The number of the last model that the strategy has got.
     """
 
-    def __init__(self, project: Project, config: RunConfig, part: Part, inbox: Path, undo: ExitStack) -> None:
-        self._project, self._config, self._part, self._inbox, self._undo = project, config, part, inbox, undo
+    def __init__(self, app: App, config: RunConfig, part: Part, inbox: Path, undo: ExitStack) -> None:
+        self._app, self._config, self._part, self._inbox, self._undo = app, config, part, inbox, undo
         self._me = next(iter(part.members))
         self._task = self._me.ledger.find_task(part.task)
         trainers = (part.fields or {}).get("trainers") or self._me.creator.default_trainers()
         super().__init__(task_setup.node_ids(len(trainers if self._task is None else self._task.trainers)))
         self.job, self.round, self.run_id = BackgroundJob(), 0, zlib.crc32(part.task.encode())
+        self.notices = Notices(inbox, self._me.private / part.task / "flower" / "differences")
         self._strategy: Strategy | None = None
         self._call: dict[str, Any] = {}
         self._model = ArrayRecord()  # as the strategy has it
         self._local: dict[Node, Callable[..., object]] = {}
         self._missing: set[int] = set()  # the models that are past the task's horizon
-        self._aggregated = 0  # the last round for which the strategy has asked for the model
         self._caught_up = 0  # the newest model when this run began
+        self._sent = self._aggregated = 0  # the rounds in which the strategy has sent messages, and has aggregated
+        self._before: ArrayRecord | None = None  # the round's first model, if its replies have the trained arrays
+
+    @property
+    def has_trained(self) -> bool:
+        """Whether the strategy has sent messages for training."""
+        return self._sent > 0
+
+    @property
+    def has_task_ended(self) -> bool:
+        """Whether the task has ended before the strategy's rounds."""
+        return self._sent > self.round
+
+    @property
+    def ending(self) -> str:
+        """The sentence that says what becomes of the strategy's rounds after the task's end."""
+        if not self.round:
+            return f"{self._part.task} has ended before round 1, so the ServerApp was stopped"
+        return (
+            f"{self._part.task} has ended with model {self.round} of {self._call['num_rounds']}. The ServerApp's later "
+            "rounds are empty, and its last one repeats that model, so that the app can save it"
+        )
+
+    @property
+    def _is_empty_round(self) -> bool:
+        return self.has_task_ended and self._sent < self._call["num_rounds"]
 
     def on_start(self, strategy: Strategy, call: dict[str, Any]) -> None:
         """Prepare a strategy and the arguments of its `start`. An existing task's initial model replaces the app's."""
         if self._strategy is not None:
-            if self.round or strategy is self._strategy:
+            if self._sent or strategy is self._strategy:
                 remedy = "Call it once, for all rounds. Change the settings of later rounds in `configure_train`."
                 raise FlowerAppError("the ServerApp calls `start` again, and a task has one call", remedy=remedy)
             return  # A strategy leaves its rounds to one that it wraps.
@@ -113,9 +145,10 @@ class LedgerGrid(BaseGrid):
             task_setup.require_same_arrays(self._model, newest)
             self._caught_up = self.job.newest = newest.number
             self._fetch(self._task, 0)
+            replace_model(strategy, call["initial_arrays"], self._model)
             call["initial_arrays"] = self._model
         if callable(evaluate := call.get("evaluate_fn")):
-            call["evaluate_fn"] = lambda j, arrays: None if j in self._missing else evaluate(j, arrays)
+            call["evaluate_fn"] = lambda j, arrays: None if self._lacks_model(j) else evaluate(j, arrays)
 
     def send_and_receive(self, messages: Iterable[Message], *, timeout: float | None = None) -> list[Message]:
         """Return this process's replies. Messages for training first wait for the round's committed model."""
@@ -126,22 +159,21 @@ class LedgerGrid(BaseGrid):
         if not (messages := list(messages)):
             return []
         kind = messages[0].metadata.message_type.partition(".")[0]
-        if self._aggregated < self.round:
+        if self._aggregated < self._sent:
             remedy = "Aggregate in `aggregate_train`, which can be compared with a task's rules."
             raise FlowerAppError("the strategy's `start` continues without calling `aggregate_train`", remedy=remedy)
         if kind not in ("train", "evaluate"):
             raise own_messages_error()
         message = common_message(messages, self._model)
+        addressed = {each.metadata.dst_node_id for each in messages}
         with self.job.jobs_turn():
-            if kind == "train":
-                return self._train(message)
-            return self._evaluate(message, {each.metadata.dst_node_id for each in messages})
+            return self._train(message, addressed) if kind == "train" else self._evaluate(message, addressed)
 
     def _begin(self, strategy: Strategy) -> None:
         """Compare the strategy with the task's rules, create the task if that is this process's part, and join it."""
         part, existing = self._part, self._task
         # A restart repeats no trial, because a strategy may save its made-up models in place of the real ones.
-        file = self._me.private / part.task / "flower" / f"{self._config.fingerprint()}.json"
+        file = self._me.private / part.task / "flower" / f"{self._config.fingerprint(numbers_of(strategy))}.json"
         if existing is not None and file.exists():
             equivalent = Equivalent.load(file)
         else:
@@ -154,10 +186,20 @@ class LedgerGrid(BaseGrid):
             self._me.create_task(part.task, model, rounds=self._call["num_rounds"], config=config, **fields)
         self._task = task = self._me.ledger.task(part.task)
         equivalent.save(file)
-        task_setup.warn_of_differences(strategy, equivalent, task)
-        count_key = setting_of(strategy, "weighted_by_key", "num-examples")
-        shared = (count_key, equivalent.is_weighted, equivalent.evaluation, self._inbox)
-        self._run = Run(self.run_id, self._project, self._config, self._form, *shared)
+        task_setup.report_differences(strategy, equivalent, task, self.notices)
+        self._k = equivalent.k
+        self._run = Run(
+            self.run_id,
+            self._app.load_client,
+            self._config,
+            self._form,
+            count_key_of(strategy),
+            equivalent.is_weighted,
+            equivalent.evaluation,
+            self._inbox,
+            {me.msp_id for me in part.members}.issuperset(task.trainers),
+            self.notices,
+        )
         everyone = list(dict.fromkeys((*task.trainers, *task.validators, *(me.msp_id for me in part.members))))
         ids = dict(zip(everyone, task_setup.node_ids(len(everyone)), strict=True))
         nodes = {
@@ -165,62 +207,75 @@ class LedgerGrid(BaseGrid):
             for me, config in part.members.items()
         }
         self._local = {node: part.answering(msp_id, node) for msp_id, node in nodes.items()}
-        own = partial(self._aggregate, strategy, strategy.aggregate_train)
-        self._undo.enter_context(replaced(strategy, "aggregate_train", own))
+        self._rounds, own = RealRounds(strategy, self._run, task), strategy.aggregate_evaluate
+
+        def aggregate_evaluate(*args: Any, **named: Any) -> Any:
+            return None if self._is_empty_round else own(*args, **named)
+
+        self._undo.enter_context(replaced(strategy, "aggregate_train", self._aggregate))
+        self._undo.enter_context(replaced(strategy, "aggregate_evaluate", aggregate_evaluate))
         for me in part.members:
             me.keep_pace_with(self.job)
         self.job.start(partial(part.train, nodes, self.job))
 
-    def _train(self, message: bytes) -> list[Message]:
+    def _train(self, message: bytes, addressed: set[int]) -> list[Message]:
+        """Let the organisations train the next model; return this process's replies once it is committed."""
         assert self._task is not None
-        self.round += 1
-        self._run.training_file(self.round).write_bytes(message)
-        self.job.allow(self.round)
-        if not self.job.await_model(self.round):
+        self._sent, before = self._sent + 1, self._model
+        if self._sent == self.round + 1:
+            if len(addressed) != self._k:
+                task_setup.report_choice(self.notices)
+            self._run.training_file(self._sent).write_bytes(message)
+            self.job.allow(self._sent)
+            if self.job.await_model(self._sent):
+                self.round += 1
+                self.job.with_retry(partial(self._fetch, self._task, self.round))
+            else:
+                log_difference(self.ending)
+        if not self.round:
             raise TaskEnded
-        self.job.with_retry(partial(self._fetch, self._task, self.round))
-        return self._replies(self._local, "train")
+        if self._is_empty_round:
+            return []
+        stored = [reply for node in self._local if (reply := node.reply(self.round, "train", self._model)) is not None]
+        whole = [reply for node in self._local if (reply := node.take_whole_reply(self.round, "train")) is not None]
+        if whole and len(whole) == len(stored):  # After a restart, some may be lacking.
+            self._before = before
+            return whole
+        return stored
 
-    def _evaluate(self, message: bytes, sampled: set[int]) -> list[Message]:
-        """Let the sampled nodes evaluate. If other nodes are out of reach, this process's nodes always do."""
-        is_simulation = set(self.nodes) <= {node.id for node in self._local}
-        nodes = [node for node in self._local if node.id in sampled or not is_simulation]
+    def _evaluate(self, message: bytes, addressed: set[int]) -> list[Message]:
+        """Let the addressed nodes evaluate. If other nodes are out of reach, this process's nodes always do."""
+        if self._is_empty_round:
+            return []
+        nodes = [node for node in self._local if node.id in addressed or not self._run.is_compared]
         if self.round >= self._caught_up and self.round not in self._missing:
             due = [node for node in nodes if node.reply(self.round, "evaluate", self._model) is None]
             with ThreadPoolExecutor(len(self._local)) as pool:
                 list(pool.map(lambda node: self._local[node](message, self._model, self.round), due))
-        return self._replies(nodes, "evaluate")
+        whole = {node: node.take_whole_reply(self.round, "evaluate") for node in nodes}
+        return [reply for node in nodes if (reply := whole[node] or node.reply(self.round, "evaluate", self._model))]
 
-    def _replies(self, nodes: Iterable[Node], kind: str) -> list[Message]:
-        return [reply for node in nodes if (reply := node.reply(self.round, kind, self._model)) is not None]
+    def _lacks_model(self, j: int) -> bool:
+        """Return whether the strategy's round `j` has no model: it is past the horizon, or after the task's end."""
+        return j in self._missing or self._is_empty_round
 
     def _aggregate(
-        self, strategy: Strategy, own: Callable[..., Any], server_round: int, replies: Iterable[Message]
+        self, server_round: int, replies: Iterable[Message]
     ) -> tuple[ArrayRecord | None, MetricRecord | None]:
-        """Stand in for `aggregate_train`. The app's `own` still runs, for its metrics and checkpoints."""
-        self._aggregated, replies = self.round, list(replies)
-        if self.round in self._missing:
+        """Stand in for `aggregate_train`, and return the committed model with the app's metrics."""
+        before, self._before, self._aggregated = self._before, None, self._sent
+        if self._lacks_model(self.round):
+            self._rounds.skip()
             return None, None
-        try:
-            with aggregating_to(strategy, ArrayRecord(dict(self._model))):
-                arrays, metrics = own(server_round, replies)
-        except Exception as error:
-            if replies:
-                raise
-            self._run.warn_once(f"`aggregate_train` raises {type(error).__name__} in rounds in which you do not train")
-            return self._model, None
-        if arrays and not is_close(arrays, self._model):
-            self._run.warn_once(
-                "your own `aggregate_train` computes other arrays than the committed model, as it gets only your "
-                "reply. They are not used. Save models in `evaluate_fn`, which gets the committed one"
-            )
-        return self._model, metrics
+        if before is None:
+            return self._model, self._rounds.replay(server_round, list(replies), self._model)
+        return self._model, self._rounds.compare(server_round, list(replies), before, self._model)
 
     def _fetch(self, task: Task, j: int) -> None:
         """Make committed model `j` the strategy's, unless the stores may have deleted it."""
         if j < self.job.newest - task.horizon_rounds:
             if not self._missing:
-                logger.warning("`aggregate_train` and `evaluate_fn` skip the models past the horizon of %s", task.id)
+                logger.warning("the aggregation and `evaluate_fn` skip the models past the horizon of %s", task.id)
             self._missing.add(j)
         else:
             self._model = self._form.committed(self._me.model(task.id, j).tensors.arrays())

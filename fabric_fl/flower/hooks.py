@@ -5,14 +5,34 @@ from __future__ import annotations
 import inspect
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from functools import partial
-from typing import Any
+from functools import partial, partialmethod
+from typing import Any, NamedTuple
 
 from flwr.app import ArrayRecord, Message
+from flwr.server.strategy import FedAvg as ClassicFedAvg
 from flwr.serverapp.strategy import FedAvg, Strategy
+
+from fabric_fl.flower.messages import parameters_of, record_from, weight_of
+from fabric_fl.flower.strategies import parts_of
 
 SERVER_NODE = 1
 """The node ID that Flower gives its server."""
+
+
+class Aggregation(NamedTuple):
+    """A call of the aggregation of one of Flower's own strategies, in either API.
+
+    Attributes:
+        weights: The weight of each reply that the call was given.
+        run: Runs Flower's code, and returns its model and its metrics.
+        metrics: Returns only the metrics.
+        is_mean: Whether the code is FedAvg's.
+    """
+
+    weights: list[Any]
+    run: Callable[[], tuple[ArrayRecord | None, Any]]
+    metrics: Callable[[], Any]
+    is_mean: bool
 
 
 def allow_messages(run_id: int) -> None:
@@ -48,34 +68,63 @@ def intercepting_start(on_start: Callable[[Strategy, dict[str, Any]], None]) -> 
 
 
 @contextmanager
-def aggregating_to(strategy: Strategy, model: ArrayRecord) -> Iterator[None]:
-    """Let `aggregate_train` of Flower's own classes return this model, so that a subclass that saves it gets it."""
+def intercepting_aggregation(
+    strategy: Strategy, stand_in: Callable[[Aggregation], tuple[ArrayRecord | None, Any]]
+) -> Iterator[None]:
+    """Let `stand_in` answer when a strategy calls the aggregation of Flower's own classes, as a subclass does.
 
-    def aggregate(self: FedAvg, server_round: int, replies: Iterable[Message]) -> tuple[ArrayRecord, Any]:
-        contents = [reply.content for reply in replies if reply.has_content()]
-        return model, self.train_metrics_aggr_fn(contents, self.weighted_by_key) if contents else None
+    Calls among these classes, such as FedAdam's of FedAvg, are not intercepted.
+    """
+    undo = ExitStack()
 
-    with ExitStack() as undo:
+    def aggregate_train(self: Any, server_round: int, replies: Iterable[Message], *, own: Any) -> Any:
+        replies = list(replies)
+        contents, key = [reply.content for reply in replies if reply.has_content()], self.weighted_by_key
+        call = Aggregation(
+            [weight_of(content, key) for content in contents],
+            lambda: own(self, server_round, replies),
+            lambda: self.train_metrics_aggr_fn(contents, key) if contents else None,
+            own.__qualname__.startswith("FedAvg."),
+        )
+        return answer(call)
+
+    def aggregate_fit(self: Any, server_round: int, results: list[Any], failures: list[Any], *, own: Any) -> Any:
+        def run() -> tuple[ArrayRecord | None, Any]:
+            parameters, metrics = own(self, server_round, results, failures)
+            return parameters and record_from(parameters), metrics
+
+        reported, combine = [(fit.num_examples, fit.metrics) for _, fit in results], self.fit_metrics_aggregation_fn
+        call = Aggregation(
+            [count for count, _ in reported],
+            run,
+            lambda: combine(reported) if combine and results else {},
+            own.__qualname__.startswith("FedAvg."),
+        )
+        model, metrics = answer(call)
+        return model and parameters_of(model), metrics
+
+    def answer(call: Aggregation) -> tuple[ArrayRecord | None, Any]:
+        undo.close()
+        try:
+            return stand_in(call)
+        finally:
+            intercept()
+
+    def intercept() -> None:
         for owner in {owner for part in parts_of(strategy) for owner in type(part).__mro__}:
-            if issubclass(owner, FedAvg) and owner.__module__.startswith("flwr."):
-                undo.enter_context(replaced(owner, "aggregate_train", aggregate))
+            if issubclass(owner, FedAvg | ClassicFedAvg) and owner.__module__.startswith("flwr."):
+                method = aggregate_train if issubclass(owner, FedAvg) else aggregate_fit
+                if own := vars(owner).get(method.__name__):
+                    undo.enter_context(replaced(owner, method.__name__, partialmethod(method, own=own)))
+
+    with undo:
+        intercept()
         yield
-
-
-def parts_of(strategy: Strategy) -> list[Strategy]:
-    """Return a strategy, and then those that it wraps."""
-    inner = [value for value in vars(strategy).values() if isinstance(value, Strategy)]
-    return [strategy, *(part for wrapped in inner for part in parts_of(wrapped))]
-
-
-def setting_of(strategy: Strategy, name: str, default: Any = None) -> Any:
-    """Return an attribute of a strategy, or of one that it wraps."""
-    return next((getattr(part, name) for part in parts_of(strategy) if hasattr(part, name)), default)
 
 
 @contextmanager
 def replaced(owner: Any, name: str, value: Any) -> Iterator[None]:
-    """Give a class or an object another attribute during a block."""
+    """Give a class, a module or an object another attribute during a block."""
     undo = partial(setattr, owner, name, vars(owner)[name]) if name in vars(owner) else partial(delattr, owner, name)
     setattr(owner, name, value)
     try:

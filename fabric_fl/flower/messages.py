@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass
-from typing import Self
+from typing import Any, Self
 
 import numpy as np
 from flwr.app import Array as FlowerArray
 from flwr.app import ArrayRecord, Message, RecordDict
+from flwr.common import Code, Parameters, parameters_to_ndarrays
 from flwr.common.serde import message_from_proto, message_to_proto
 from flwr.proto.message_pb2 import Message as MessageProto
 
@@ -56,6 +57,41 @@ def arrays_of(record: ArrayRecord) -> dict[str, Array]:
     return {name: array.numpy() for name, array in record.items()}
 
 
+def record_from(parameters: Parameters) -> ArrayRecord:
+    """Return the model of Flower's classic API as a record, whose arrays are named by their positions.
+
+    Raises:
+        FlowerAppError: The parameters are not numpy's arrays.
+    """
+    try:
+        return record_of({str(place): array for place, array in enumerate(parameters_to_ndarrays(parameters))})
+    except (ValueError, EOFError) as error:
+        raise FlowerAppError(
+            "the app's `Parameters` are not numpy's arrays, which is all that a task can aggregate",
+            remedy="Build them with `ndarrays_to_parameters`. For trees, see `fabric-fl docs statistics`.",
+        ) from error
+
+
+def parameters_of(record: ArrayRecord) -> Parameters:
+    """Return a record as the model of Flower's classic API. Both share the arrays' bytes."""
+    return Parameters([array.data for array in record.values() if array.data], "numpy.ndarray")
+
+
+def weight_of(content: RecordDict, key: str) -> Any:
+    """Return the metric by which a reply is weighted; None if it has none."""
+    return next((record[key] for record in content.metric_records.values() if key in record), None)
+
+
+def error_of(reply: Message) -> str | None:
+    """Return why a ClientApp has not done what it was asked; None if it has. A classic client sends a status."""
+    if reply.has_error():
+        return str(reply.error.reason)
+    for name in ("fitres.status", "evaluateres.status", "getparametersres.status"):
+        if (status := reply.content.config_records.get(name)) and status["code"] != Code.OK.value:
+            return str(status["message"] or Code(status["code"]).name)
+    return None
+
+
 def is_close(first: ArrayRecord, second: ArrayRecord) -> bool:
     """Return whether two records have the same arrays, apart from rounding."""
     return list(first) == list(second) and all(
@@ -64,9 +100,10 @@ def is_close(first: ArrayRecord, second: ArrayRecord) -> bool:
     )
 
 
-def packed(message: Message, model: ArrayRecord | None) -> bytes:
-    """Return a message as bytes, with an empty record in place of `model`."""
-    content = {key: ArrayRecord() if record is model else record for key, record in message.content.items()}
+def packed(message: Message, *models: ArrayRecord) -> bytes:
+    """Return a message as bytes, with an empty record in place of each of its records that is among `models`."""
+    left_out = {id(model) for model in models}
+    content = {key: ArrayRecord() if id(record) in left_out else record for key, record in message.content.items()}
     bare = copy(message)
     bare.content = RecordDict(content)
     return bytes(message_to_proto(bare).SerializeToString())
@@ -98,5 +135,5 @@ def common_message(messages: Sequence[Message], model: ArrayRecord) -> bytes:
             return packed(first, record)
     raise FlowerAppError(
         f"the strategy's {kind} message does not hold the aggregated model, which is all that a task can send",
-        remedy="Send the arrays that `aggregate_train` has returned, unchanged. The ClientApp may convert them.",
+        remedy="Send the arrays that the last aggregation has returned, unchanged. The ClientApp may convert them.",
     )

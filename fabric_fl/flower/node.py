@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import logging
-import zlib
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -15,10 +12,10 @@ from flwr.app import ArrayRecord, Context, Error, Message, RecordDict
 from flwr.common.serde import recorddict_from_proto, recorddict_to_proto
 from flwr.proto.recorddict_pb2 import RecordDict as RecordDictProto
 
+from fabric_fl.flower.differences import Notices
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.hooks import allow_messages
-from fabric_fl.flower.messages import ModelForm, packed, unpacked
-from fabric_fl.flower.project import Project
+from fabric_fl.flower.messages import ModelForm, error_of, packed, unpacked
 from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.own_code.local_metrics import loss_name, numbers_in
@@ -26,9 +23,8 @@ from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.learning.task_config import Scalar
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
-logger = logging.getLogger(__name__)
-
 _NO_SCORES: tuple[float, int, dict[str, float]] = (0.0, 0, {})
+_WHOLE = 1e-5  # A weight is a whole number if rounding changes it by at most this share.
 
 
 @dataclass(frozen=True)
@@ -37,31 +33,29 @@ class Run:
 
     Attributes:
         id: Flower's run ID.
+        load_client: Returns the ClientApp.
         form: The names and types of the model's arrays.
         count_key: The name of the metric with a reply's number of examples.
         is_weighted: Whether updates are weighted by that number.
         evaluation: The message with which the models are scored, packed; None if the strategy evaluates nothing.
-        inbox: The folder in which the ServerApp leaves each round's message for training.
+        inbox: The folder through which the ServerApp and the nodes pass a round's messages.
+        is_compared: Whether the ServerApp gets all nodes' replies, and so needs their trained arrays.
     """
 
     id: int
-    project: Project
+    load_client: Callable[[], Any]
     config: RunConfig
     form: ModelForm
     count_key: str
     is_weighted: bool
     evaluation: bytes | None
     inbox: Path
+    is_compared: bool
+    notices: Notices
 
     def training_file(self, j: int) -> Path:
         """Return the file with the packed message for the training of model `j`."""
         return self.inbox / f"{j}"
-
-    def warn_once(self, sentence: str) -> None:
-        """Log a warning, unless a node in any process has logged it."""
-        with suppress(FileExistsError):
-            (self.inbox / f"warned-{zlib.crc32(sentence.encode())}").touch(exist_ok=False)
-            logger.warning("%s", sentence)
 
 
 class Node:
@@ -80,7 +74,7 @@ class Node:
     def __init__(self, run: Run, node_id: int, config: Mapping[str, Scalar], folder: Path) -> None:
         self._run, self.id, self._config, self._folder = run, node_id, config, folder
         allow_messages(run.id)
-        self._app = run.project.load(run.project.client)  # now, because libraries are seeded only if they are loaded
+        self._app = run.load_client()  # now, because libraries are seeded only if they are loaded
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self._run, self.id, self._config, self._folder)
@@ -96,8 +90,8 @@ class Node:
         reply, state = self._call(
             self._run.training_file(j).read_bytes(), form.record(parameters), self._state_before(step)
         )
-        if reply.has_error():
-            message = f"the ClientApp has answered round {j} with an error: {reply.error.reason}"
+        if reason := error_of(reply):
+            message = f"the ClientApp has answered round {j} with an error: {reason}"
             raise FlowerAppError(message, remedy="Correct the cause. The same command continues the task.")
         records = list(reply.content.array_records.values())
         if len(records) != 1 or set(records[0]) != set(form.types):
@@ -105,7 +99,16 @@ class Node:
                 "the ClientApp's reply must have one ArrayRecord, with the same arrays as the model",
                 remedy="Return the whole model. Keep other arrays in `context.state`.",
             )
-        count, metrics = self._count_and_metrics(reply)
+        weight, metrics = self._count_and_metrics(reply)
+        count = round(weight)
+        if self._run.is_weighted and abs(weight - count) > _WHOLE * weight:
+            self._run.notices.report(
+                "fractions",
+                f"`{self._run.count_key}` is rounded from {weight:g} to {count}, because a task weights updates by "
+                "whole numbers. Let the ClientApp multiply it by 1000, for example",
+            )
+        if self._run.is_compared:
+            self._whole_file(step).write_bytes(packed(reply))
         self._store(step, packed(reply, records[0]), state)
         arrays = [records[0][name].numpy() for name in form.types]
         return arrays, count if self._run.is_weighted else min(count, 1), metrics
@@ -113,7 +116,7 @@ class Node:
     def evaluate(self, parameters: list[Array], config: Mapping[str, Any]) -> tuple[float, int, dict[str, float]]:
         """Return the loss, number of examples and metrics by which a model is scored. `context.state` is not kept."""
         if self._run.evaluation is None:
-            self._run.warn_once("the strategy evaluates nothing, so there are no scores")
+            self._run.notices.warn("the strategy evaluates nothing, so there are no scores")
             return _NO_SCORES
         # Only the job's own thread stores the state after training, so all calls for a round's scores get the same.
         trained, model = self._state_files("train"), self._run.form.record(parameters)
@@ -122,15 +125,15 @@ class Node:
         except KeyError as error:
             if any(self._folder.glob("*-train.reply")):
                 raise
-            self._run.warn_once(f"the ClientApp gives no scores before it has trained, as `evaluate` lacks {error}")
+            self._run.notices.warn(f"the ClientApp gives no scores before it has trained, as `evaluate` lacks {error}")
             return _NO_SCORES
-        if reply.has_error():
-            self._run.warn_once(f"the ClientApp does not evaluate, so it gives no scores: {reply.error.reason}")
+        if reason := error_of(reply):
+            self._run.notices.warn(f"the ClientApp does not evaluate, so it gives no scores: {reason}")
             return _NO_SCORES
         count, metrics = self._count_and_metrics(reply)
         name, names = self._run.config.loss or loss_name(metrics), ", ".join(metrics) or "nothing"
         if name is None:
-            self._run.warn_once(
+            self._run.notices.warn(
                 f"no single metric ends in loss, so there are no scores. Name one with `--loss`, out of: {names}"
             )
             return _NO_SCORES
@@ -140,19 +143,35 @@ class Node:
         accuracies = [each for each in metrics if each.lower().endswith(("acc", "accuracy"))]
         if len(accuracies) == 1 and accuracies[0] != name and 0 <= metrics[accuracies[0]] <= 1:
             metrics["accuracy"] = metrics.pop(accuracies[0])
-        return metrics.pop(name), count, metrics
+        return metrics.pop(name), round(count), metrics
 
     def answer(self, message: bytes, model: ArrayRecord, j: int) -> None:
         """Send the ClientApp the ServerApp's message for the evaluation of model `j`, and store the reply."""
+        step = _step(j, "evaluate")
         with GLOBAL_RNG_LOCK:
-            reply, state = self._call(message, model, self._state_before(_step(j, "evaluate")))
-        if not reply.has_error():
-            self._store(_step(j, "evaluate"), packed(reply, None), state)
+            reply, state = self._call(message, model, self._state_before(step))
+        if not error_of(reply):
+            models = [record for record in reply.content.array_records.values() if set(record) == set(model)]
+            if any(record != model for record in models):
+                self._whole_file(step).write_bytes(packed(reply))
+            self._store(step, packed(reply, *models), state)
 
     def reply(self, j: int, kind: str, model: ArrayRecord) -> Message | None:
         """Return the stored reply to `train` or `evaluate` in the round of model `j`, with this model; or None."""
         file = self._folder / f"{_step(j, kind)}.reply"
         return unpacked(file.read_bytes(), model) if file.exists() else None
+
+    def take_whole_reply(self, j: int, kind: str) -> Message | None:
+        """Return that reply with the ClientApp's own arrays, and delete these; None if this run has not kept them."""
+        file = self._whole_file(_step(j, kind))
+        if not file.exists():
+            return None
+        reply = unpacked(file.read_bytes(), ArrayRecord())
+        file.unlink()
+        return reply
+
+    def _whole_file(self, step: str) -> Path:
+        return self._run.inbox / f"{step}-{self.id}"
 
     def _call(
         self, data: bytes, model: ArrayRecord, saved: list[Path], j: int | None = None
@@ -175,14 +194,16 @@ class Node:
                 raise
             return Message(Error(0, str(error)), reply_to=message), state
 
-    def _count_and_metrics(self, reply: Message) -> tuple[int, dict[str, float]]:
+    def _count_and_metrics(self, reply: Message) -> tuple[float, dict[str, float]]:
         key = self._run.count_key
-        metrics = {name: value for record in reply.content.metric_records.values() for name, value in record.items()}
+        classic = [reply.content.config_records.get(name, {}) for name in ("fitres.metrics", "evaluateres.metrics")]
+        records = (*classic, *reply.content.metric_records.values())
+        metrics = {name: value for record in records for name, value in record.items()}
         numbers = numbers_in(metrics)
         if key not in numbers:
             remedy = f"Add the number of examples to its MetricRecord, as in {{{key!r}: len(data)}}."
             raise FlowerAppError(f"the ClientApp's reply has no metric {key}", remedy=remedy)
-        return round(numbers.pop(key)), numbers
+        return numbers.pop(key), numbers
 
     def _store(self, step: str, reply: bytes, state: RecordDict) -> None:
         self._folder.mkdir(parents=True, exist_ok=True)

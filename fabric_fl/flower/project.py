@@ -1,4 +1,4 @@
-"""Read a Flower App's folder: its pyproject.toml, its settings and its two components."""
+"""A Flower App's settings and its two components: from its folder, or as objects that a script has built."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ import logging
 import re
 import sys
 import tomllib
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
-from functools import reduce
+from functools import partial, reduce
 from importlib import import_module, invalidate_caches
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
-from typing import Any, Self
+from typing import Any, Self, TypeAlias
 
 from fabric_fl.extras import install_command, requirements
 from fabric_fl.flower.errors import FlowerAppError
@@ -22,7 +22,9 @@ from fabric_fl.learning.task_config import Scalar
 
 logger = logging.getLogger(__name__)
 
-_PAIR = re.compile(r"""\s*([^\s=]+)\s*=\s*('[^']*'|"(?:[^"\\]|\\.)*"|\S+)\s*""")
+PAIR = "Pass the app's folder, or a pair such as `(ServerApp(server_fn=server_fn), ClientApp(client_fn))`."
+"""The remedy for an app that is given in another form."""
+_SETTING = re.compile(r"""\s*([^\s=]+)\s*=\s*('[^']*'|"(?:[^"\\]|\\.)*"|\S+)\s*""")
 
 
 @dataclass(frozen=True)
@@ -90,7 +92,15 @@ class Project:
                 if top.is_dir() or top.with_suffix(".py").exists():
                     del sys.modules[name]
 
-    def load(self, component: str) -> Any:
+    def load_server(self) -> Any:
+        """Import and return the ServerApp."""
+        return self._load(self.server)
+
+    def load_client(self) -> Any:
+        """Import and return the ClientApp."""
+        return self._load(self.client)
+
+    def _load(self, component: str) -> Any:
         """Import and return the app's `server` or `client`.
 
         Raises:
@@ -108,32 +118,77 @@ class Project:
             remedy = "Correct [tool.flwr.app.components] in the app's pyproject.toml."
             raise FlowerAppError(f"the app's module {module} has no {name}", remedy=remedy) from None
 
-    def require_flower(self) -> None:
-        """Raise FlowerAppError unless a supported flwr is installed; warn if the app asks for another version."""
-        remedy = f"Install one: {install_command('flower')}"
-        try:
-            installed = version("flwr")
-        except PackageNotFoundError:
-            remedy += ". It needs an environment without TensorFlow Federated."
-            raise FlowerAppError("Flower is not installed", code="FL-FLOWER-VERSION", remedy=remedy) from None
-        from packaging.requirements import Requirement
 
-        ours, theirs = (
-            [Requirement(line).specifier for line in lines if re.match(r"flwr\s*($|[\[<>=!~;(])", line)]
-            for lines in (requirements("flower"), self.requirements)
-        )
-        for supported in ours:
-            if not supported.contains(installed, prereleases=True):
-                message = f"flwr {installed} is installed, and fabric-fl works with flwr{supported}"
-                raise FlowerAppError(message, code="FL-FLOWER-VERSION", remedy=remedy)
-            for pinned in (each for each in theirs if not each.contains(installed, prereleases=True)):
-                logger.warning(
-                    "the app asks for flwr%s, but runs with %s. Beside fabric-fl, flwr%s can be installed; if the app "
-                    "fails, choose one of these in its pyproject.toml",
-                    pinned,
-                    installed,
-                    supported,
-                )
+@dataclass(frozen=True)
+class BuiltApp:
+    """A Flower App whose components a script has built. It has the methods of a `Project`.
+
+    Attributes:
+        load_server, load_client: Return its ServerApp and its ClientApp. Only the latter goes to other processes.
+        config: Its run config.
+    """
+
+    load_server: Callable[[], Any]
+    load_client: Callable[[], Any]
+    config: Mapping[str, Scalar]
+    requirements: tuple[str, ...] = ()
+    nodes: int | None = None
+
+    @classmethod
+    def of(cls, components: object, config: Mapping[str, Scalar]) -> Self:
+        """Return the app of a ServerApp and a ClientApp.
+
+        Raises:
+            FlowerAppError: The components are no pair.
+        """
+        if not isinstance(components, tuple | list) or len(components) != 2:
+            raise FlowerAppError(f"the app is a {type(components).__name__}, and no pair of two objects", remedy=PAIR)
+        return cls(partial(_given, components[0]), partial(_given, components[1]), config)
+
+    def digest(self) -> str:
+        """Return a short digest of the files that define the components' functions."""
+        from fabric_fl.flower.app_objects import source_digest  # It imports numpy.
+
+        return source_digest(self.load_server(), self.load_client())
+
+    def importable(self) -> AbstractContextManager[None]:
+        """Return a block that changes nothing, because the script has imported what the app needs."""
+        return nullcontext()
+
+
+App: TypeAlias = Project | BuiltApp
+
+
+def _given(component: Any) -> Any:
+    return component
+
+
+def require_flower(needed: Sequence[str]) -> None:
+    """Raise FlowerAppError unless a supported flwr is installed; warn if the app asks for another version."""
+    remedy = f"Install one: {install_command('flower')}"
+    try:
+        installed = version("flwr")
+    except PackageNotFoundError:
+        remedy += ". It needs an environment without TensorFlow Federated."
+        raise FlowerAppError("Flower is not installed", code="FL-FLOWER-VERSION", remedy=remedy) from None
+    from packaging.requirements import Requirement
+
+    ours, theirs = (
+        [Requirement(line).specifier for line in lines if re.match(r"flwr\s*($|[\[<>=!~;(])", line)]
+        for lines in (requirements("flower"), needed)
+    )
+    for supported in ours:
+        if not supported.contains(installed, prereleases=True):
+            message = f"flwr {installed} is installed, and fabric-fl works with flwr{supported}"
+            raise FlowerAppError(message, code="FL-FLOWER-VERSION", remedy=remedy)
+        for pinned in (each for each in theirs if not each.contains(installed, prereleases=True)):
+            logger.warning(
+                "the app asks for flwr%s, but runs with %s. Beside fabric-fl, flwr%s can be installed; if the app "
+                "fails, choose one of these in its pyproject.toml",
+                pinned,
+                installed,
+                supported,
+            )
 
 
 def parse_settings(text: str) -> dict[str, Any]:
@@ -146,9 +201,9 @@ def parse_settings(text: str) -> dict[str, Any]:
     if text.endswith(".toml") and "=" not in text:
         return _read_toml(Path(text).expanduser(), remedy)
     try:
-        if _PAIR.sub("", text).strip():
+        if _SETTING.sub("", text).strip():
             raise ValueError("a name or a value is missing")  # noqa: TRY301 - It is reported like TOML's errors.
-        return tomllib.loads("\n".join(f"{name} = {value}" for name, value in _PAIR.findall(text)))
+        return tomllib.loads("\n".join(f"{name} = {value}" for name, value in _SETTING.findall(text)))
     except ValueError as error:
         message = f"the settings {text!r} cannot be read: {error}"
         raise FlowerAppError(message, code="FL-FLOWER-CONFIG", remedy=remedy) from error

@@ -11,7 +11,7 @@ from typing import Self
 
 from fabric_fl._text import listed
 from fabric_fl.flower.errors import FlowerAppError
-from fabric_fl.flower.project import Project
+from fabric_fl.flower.project import App
 from fabric_fl.learning.task_config import Scalar, config_of
 from fabric_fl.tasks.notices import APP_DIGEST
 from fl_chaincode.records import Task
@@ -43,7 +43,7 @@ class RunConfig:
     is_weighted: bool | None = None
 
     @classmethod
-    def of(cls, project: Project, chosen: Mapping[str, Scalar], loss: str | None, withheld: Collection[str]) -> Self:
+    def of(cls, project: App, chosen: Mapping[str, Scalar], loss: str | None, withheld: Collection[str]) -> Self:
         """Return the app's defaults with the organisation's own values.
 
         Raises:
@@ -53,7 +53,7 @@ class RunConfig:
             raise FlowerAppError(
                 f"the app's run config has no {listed(unknown)}",
                 code="FL-FLOWER-CONFIG",
-                remedy=f"Its pyproject.toml has these settings: {', '.join(project.config) or 'none'}.",
+                remedy=f"It has these settings: {', '.join(project.config) or 'none'}.",
             )
         return cls({**project.config, **chosen}, frozenset(chosen), project.digest(), loss, frozenset(withheld))
 
@@ -67,9 +67,10 @@ class RunConfig:
         loss = {} if self.loss is None else {_LOSS: self.loss}
         return {**self.public, **loss, APP_DIGEST: self.digest, _WEIGHTED: is_weighted}
 
-    def fingerprint(self) -> str:
-        """Return a short digest of the app's files and of these values."""
-        return hashlib.sha256(json.dumps([self.digest, self.values], sort_keys=True).encode()).hexdigest()[:16]
+    def fingerprint(self, strategy: object) -> str:
+        """Return a short digest of the app's files, of these values, and of a strategy's settings as JSON."""
+        known = json.dumps([self.digest, self.values, strategy], sort_keys=True)
+        return hashlib.sha256(known.encode()).hexdigest()[:16]
 
     def for_task(self, task: Task, *, accept: bool) -> Self:
         """Return the settings for an existing task. A value that the organisation has chosen is never replaced.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
+import pickle
 import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
@@ -13,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from fabric_fl._waivers import Accept
 from fabric_fl.flower.errors import FlowerAppError
-from fabric_fl.flower.project import Project, flattened
+from fabric_fl.flower.project import BuiltApp, Project, flattened, require_flower
 from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.learning.task_config import Scalar, config_text
 from fabric_fl.participant import connect
@@ -22,6 +23,7 @@ from fabric_fl.sdk.result import Result
 
 if TYPE_CHECKING:
     from fabric_fl.flower.background_job import BackgroundJob
+    from fabric_fl.flower.differences import AppResult
     from fabric_fl.flower.grid import Part
     from fabric_fl.flower.node import Node
 
@@ -34,7 +36,7 @@ _POLL_S = 1.0
 
 
 def run(
-    app: str | Path = ".",
+    app: str | Path | tuple[Any, Any] = ".",
     *,
     run_config: Mapping[str, Any] | None = None,
     node_config: Mapping[str, Any] | None = None,
@@ -51,15 +53,18 @@ def run(
     accept: Accept = False,
     without_noise: bool = False,
     **fields: Any,
-) -> Result:
+) -> AppResult:
     """Run a Flower App until its task has ended, and return the `Result`, whose `model` is a list of arrays.
+
+    The result also has `differences`, the sentences that say how this run differs from Flower's, and for the classic
+    API `flower_history`, Flower's own `History`.
 
     With `task`, this is one organisation's job, which continues after any interruption if you repeat the call. Without
     it, this is a simulation on a local network, whose task has the ID `app`.
 
     Args:
-        app: The folder with the app's pyproject.toml.
-        run_config: Values in place of the defaults in that file. The creator's run config is public.
+        app: The folder with the app's pyproject.toml, or a pair of a ServerApp and a ClientApp.
+        run_config: Values in place of the app's defaults. The creator's run config is public.
         node_config: The ClientApp's `context.node_config`. A simulation adds `partition-id` and `num-partitions`.
         withhold: Names in the run config that the new task must not publish, such as a token's or a seed's.
         masked: Create a masked task (secure aggregation), or join the task only if it is masked.
@@ -87,14 +92,13 @@ def run(
         _require_unused("the organisation that passes `create`", **({} if create else fields))
     # Otherwise gRPC starts its threads again in each fork, such as a DataLoader's worker, where they sometimes crash.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "0")
-    project = Project.read(app)
-    project.require_flower()
+    chosen = flattened(run_config or {})
+    project = Project.read(app) if isinstance(app, str | os.PathLike) else BuiltApp.of(app, chosen)
+    require_flower(project.requirements)
     from fabric_fl.flower import server, task_setup  # They import flwr.
 
     task_setup.require_own_fields(fields)
-    config = RunConfig.of(
-        project, flattened(run_config or {}), loss, [withhold] if isinstance(withhold, str) else withhold
-    )
+    config = RunConfig.of(project, chosen, loss, [withhold] if isinstance(withhold, str) else withhold)
     config_text(config.public)
     own, options = flattened(node_config or {}), {"accept": accept, "without_noise": without_noise, "progress": False}
     fields = ({"masking": {"groups": 1}} if masked else {}) | ({"accept": accept} if accept else {}) | fields
@@ -140,9 +144,13 @@ def _simulation(
 
     def answering(msp_id: str, node: Node) -> Callable[..., object]:
         worker = network.worker_of(msp_id)
-        return node.answer if worker is None else partial(worker.place(node).call, "answer")
+        try:
+            return node.answer if worker is None else partial(worker.place(node).call, "answer")
+        except pickle.PicklingError as error:
+            remedy = "Let `client_fn` create such objects, such as open files, or leave out `processes`."
+            raise FlowerAppError(f"the ClientApp cannot be copied to a process: {error}", remedy=remedy) from error
 
-    return Part(SIMULATED_TASK, members, fields, train, answering)
+    return Part(SIMULATED_TASK, members, fields, train, answering, is_simulation=True)
 
 
 def _job(
@@ -164,7 +172,10 @@ def _job(
         while me.ledger.find_task(task) is None:
             time.sleep(_POLL_S)
     me.accepts_config = True  # `RunConfig` checks it value by value.
-    logger.warning("your ServerApp gets the committed models, but only your own organisation's metrics")
+    logger.warning(
+        "your ServerApp gets only your own organisation's replies, with the committed arrays in place of the trained "
+        "ones. Only a simulation compares real rounds with your strategy, so simulate the app once"
+    )
 
     def train(nodes: Mapping[str, Node], job: BackgroundJob) -> Result:
         return me.train(task, client=nodes[me.msp_id], stop=job.stop, **options)

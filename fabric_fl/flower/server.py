@@ -6,17 +6,22 @@ import logging
 import sys
 import tempfile
 from contextlib import ExitStack, suppress
+from functools import partial
 from pathlib import Path
 from typing import Any
 
-from flwr.app import Context, RecordDict
+from flwr.app import Context, Message, RecordDict
+from flwr.clientapp import ClientApp
 from flwr.serverapp import ServerApp
 
+from fabric_fl.flower.classic import is_classic, run_classic
+from fabric_fl.flower.differences import AppResult, log_difference
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.grid import LedgerGrid, Part, TaskEnded
 from fabric_fl.flower.hooks import SERVER_NODE, allow_messages, intercepting_start
-from fabric_fl.flower.project import Project
+from fabric_fl.flower.project import PAIR, App, Project
 from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.ledger import LedgerRefused
 from fabric_fl.sdk.result import Result
 
 logger = logging.getLogger(__name__)
@@ -25,44 +30,87 @@ _INTERRUPTED_S = 3.0
 """After Ctrl-C, a job has so long to end its step. Nothing is lost if it does not."""
 
 
-def load_server_app(project: Project) -> Any:
+def load_server_app(app: App) -> Any:
     """Import both components, so that a missing package shows before a network starts, and return the ServerApp.
 
     Raises:
-        FlowerAppError: A component cannot be imported, or the ServerApp does not use the Message API.
+        FlowerAppError: A component cannot be imported, or is of another type.
     """
-    app = project.load(project.server)
-    if not isinstance(app, ServerApp):
-        remedy = "Correct [tool.flwr.app.components] in the app's pyproject.toml."
-        raise FlowerAppError(f"{project.server} is a {type(app).__name__}, not a ServerApp", remedy=remedy)
-    if getattr(app, "_main", True) is None:
-        raise FlowerAppError(
-            "the ServerApp has a `server_fn` and no `main`, so it does not use Flower's Message API",
-            remedy="Pass its NumPyClient to `train(task, client=…)`: see `fabric-fl docs flower`.",
-        )
-    project.load(project.client)
-    return app
+    server, client = app.load_server(), app.load_client()
+    if not isinstance(server, ServerApp):
+        remedy = "Correct [tool.flwr.app.components] in the app's pyproject.toml." if isinstance(app, Project) else PAIR
+        raise FlowerAppError(f"the app's ServerApp is a {type(server).__name__}", remedy=remedy)
+    if not isinstance(app, Project) and not isinstance(client, ClientApp):
+        raise FlowerAppError(f"the app's ClientApp is a {type(client).__name__}", remedy=PAIR)
+    return server
 
 
-def serve(app: Any, project: Project, config: RunConfig, part: Part) -> Result:
+def serve(server: Any, app: App, config: RunConfig, part: Part) -> AppResult:
     """Run a ServerApp and the organisations' job until both have ended, and return the task's result."""
-    me = next(iter(part.members))
     with ExitStack() as undo:
         inbox = Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-")))
-        grid = LedgerGrid(project, config, part, inbox, undo)
+        grid = LedgerGrid(app, config, part, inbox, undo)
         allow_messages(grid.run_id)
+        context, history = Context(grid.run_id, SERVER_NODE, {}, RecordDict(), dict(config.values)), None
         try:
             with intercepting_start(grid.on_start), grid.job.servers_turn(), suppress(TaskEnded):
-                app(grid, Context(grid.run_id, SERVER_NODE, {}, RecordDict(), dict(config.values)))
-            if not grid.round:
-                remedy = "Let its `main` call a strategy's `start`, for at least one round."
+                if is_classic(server):
+                    history = run_classic(server, grid, context, partial(_ask_for_model, app, config, part, grid))
+                else:
+                    server(grid, context)
+            if not grid.has_trained:
+                remedy = "Let its `main` call a strategy's `start`, or its `server_fn` ask, for at least one round."
                 raise FlowerAppError("the ServerApp has ended without training", remedy=remedy)
-            if grid.job.newest < grid.round:
-                logger.warning("%s has ended before round %d, so the ServerApp was stopped", part.task, grid.round)
-            elif grid.round < me.ledger.task(part.task).rounds:
-                logger.warning("the ServerApp has ended after round %d, so this job leaves %s", grid.round, part.task)
-                grid.job.end()
-                return me.result(part.task)
-            return grid.job.result()
+            result, ending = _await_end(grid, part)
         finally:
             grid.job.end(_INTERRUPTED_S if isinstance(sys.exception(), KeyboardInterrupt) else None)
+        return AppResult.of(result, (*grid.notices.differences(), *ending), history)
+
+
+def _ask_for_model(app: App, config: RunConfig, part: Part, grid: LedgerGrid, request: Message) -> Message:
+    """Send the first organisation's ClientApp a classic request for the initial model, and return the reply."""
+    client, (me, node_config) = app.load_client(), next(iter(part.members.items()))
+    if getattr(client, "_call", True) is None:
+        raise FlowerAppError(
+            "the ServerApp has no `main`, so it uses Flower's classic API, but the ClientApp has no `client_fn`",
+            remedy="Give the ServerApp a `main` that calls a strategy's `start`.",
+        )
+    if me.ledger.find_task(part.task) is None:
+        logger.warning(
+            "the strategy has no `initial_parameters`, so all members get what the creator's `get_parameters` returns. "
+            "It must not come from the creator's records"
+        )
+    context = Context(grid.run_id, grid.nodes[0], dict(node_config), RecordDict(), dict(config.values))
+    reply: Message = client(request, context)
+    return reply
+
+
+def _await_end(grid: LedgerGrid, part: Part) -> tuple[Result, list[str]]:
+    """Wait for the task's end after the ServerApp's; return the result, and how the two ends differ.
+
+    The job of a ServerApp that has ended early still validates, so that all committed rounds are paid.
+    """
+    ledger, last = next(iter(part.members)).ledger, grid.round
+    if not grid.has_task_ended and last < grid.job.with_retry(partial(ledger.task, part.task)).rounds:
+        if part.is_simulation:
+            logger.warning("the ServerApp has ended after round %d, so the rest of %s is cancelled", last, part.task)
+            with suppress(LedgerRefused):  # It has already ended, by its `stop` or in an earlier run.
+                ledger.cancel_task(part.task)
+        else:
+            logger.warning(
+                "your ServerApp has ended after round %d, so you train no more. This job notifies the others, and "
+                "stays to validate and to be paid until %s has ended. To end it now, its creator runs "
+                "`fabric-fl task cancel %s`",
+                last,
+                part.task,
+                part.task,
+            )
+        grid.job.end_training()
+    result = grid.job.result()
+    if grid.has_task_ended:
+        return result, [grid.ending]
+    if result.number > last:
+        sentence = f"{part.task} has continued to model {result.number}, and your ServerApp has ended with model {last}"
+        log_difference(sentence)
+        return result, [sentence]
+    return result, []

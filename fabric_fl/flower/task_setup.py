@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Mapping
 from typing import Any
 
 from flwr.serverapp.strategy import Strategy
 
+from fabric_fl._text import listed
 from fabric_fl.flower.comparison import Equivalent
+from fabric_fl.flower.differences import Notices
 from fabric_fl.flower.errors import FlowerAppError
-from fabric_fl.flower.hooks import SERVER_NODE, setting_of
+from fabric_fl.flower.hooks import SERVER_NODE
 from fabric_fl.flower.messages import arrays_of
+from fabric_fl.flower.strategies import name_of, setting_of, term_of
 from fabric_fl.learning.own_code.models import weights_of
 from fabric_fl.learning.own_code.weights import shape_difference
 from fabric_fl.models import CommittedModel
 from fl_chaincode.records import Task
-
-logger = logging.getLogger(__name__)
 
 _FROM_THE_APP = ("rounds", "server", "aggregation", "config")
 
@@ -39,10 +39,15 @@ def require_nodes(strategy: Strategy, count: int) -> None:
     names = ("min_available_nodes", "min_train_nodes", "min_evaluate_nodes")
     least, name = max((setting_of(strategy, name, 1), name) for name in names)
     if least > count:
-        raise FlowerAppError(
-            f"the strategy's `{name}` is {least}, and there {'is' if count == 1 else 'are'} only {count}",
-            remedy=f"In a simulation, pass `--nodes {least}`. On a network, more organisations must register first.",
-        )
+        raise too_few_nodes_error(f"the strategy's `{term_of(strategy, name)}` is {least}", least, count)
+
+
+def too_few_nodes_error(need: str, least: int, count: int) -> FlowerAppError:
+    """Return the error for a strategy that needs `least` nodes, as the clause `need` says, and has only `count`."""
+    return FlowerAppError(
+        f"{need}, and there {'is' if count == 1 else 'are'} only {count}",
+        remedy=f"In a simulation, pass `--nodes {least}`. On a network, more organisations must register first.",
+    )
 
 
 def task_fields(strategy: Strategy, equivalent: Equivalent, fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -56,14 +61,41 @@ def task_fields(strategy: Strategy, equivalent: Equivalent, fields: Mapping[str,
     return chosen | {"k": k, "min_updates": max(1, min(least, k))} | dict(fields)
 
 
-def warn_of_differences(strategy: Strategy, equivalent: Equivalent, task: Task) -> None:
-    """Warn of what a strategy does, or may do, that has no effect in the task."""
+def report_differences(strategy: Strategy, equivalent: Equivalent, task: Task, notices: Notices) -> None:
+    """Report what a strategy has done in its trial that has no effect in the task, and warn of what it may do."""
     if equivalent.k != task.k:
-        logger.warning(
-            "%d nodes train in each round of %s, and your strategy samples %d", task.k, task.id, equivalent.k
+        notices.report("count", f"{task.k} nodes train in each round, and your strategy samples {equivalent.k}")
+    if equivalent.chooses_nodes:
+        report_choice(notices)
+    elif task.k < len(task.trainers):
+        notices.report(
+            "sampling",
+            f"the ledger selects the {task.k} of {len(task.trainers)} nodes that train in a round, and Flower would "
+            "draw others",
         )
-    if not type(strategy).start.__module__.startswith("flwr."):
-        logger.warning("your own `start` runs, but cannot change which replies are aggregated, or how")
+    if equivalent.evaluation is not None and not equivalent.evaluates_always:
+        notices.report(
+            "evaluation",
+            "the ClientApp evaluates in every round, although your strategy asks only in some. Its records for "
+            f"evaluation {'give the history' if task.scoring.rule == 'none' else 'decide the scores and the pay'}, so "
+            "keep a final test set out of them",
+        )
+    if equivalent.unset_flags:
+        notices.warn(
+            f"{name_of(strategy)} gives the task's models only while no reply sets "
+            f"{listed([f'`{name}`' for name in equivalent.unset_flags])}, because a task aggregates every update"
+        )
+    if not type(strategy).start.__module__.startswith(("flwr.", "fabric_fl.")):
+        notices.warn("your own `start` runs, but cannot change which replies are aggregated, or how")
+
+
+def report_choice(notices: Notices) -> None:
+    """Report that a strategy chooses the nodes for training."""
+    notices.report(
+        "choice",
+        "your strategy chooses which nodes train, but the ledger ignores that and selects among ALL trainers. To keep "
+        'a node out, create the task with `--fields "trainers=[…]"`',
+    )
 
 
 def require_same_rounds(task: Task, rounds: int) -> None:

@@ -1,7 +1,8 @@
-"""A Flower App that uses much of Flower, and an oracle that runs it with Flower's own code and none of fabric-fl's."""
+"""A Flower App in each of Flower's APIs, and an oracle that runs them with Flower's own code and none of ours."""
 
 import importlib.util
-from contextlib import suppress
+from contextlib import chdir, suppress
+from types import SimpleNamespace
 
 import numpy as np
 from flwr.app import Context, RecordDict
@@ -111,11 +112,100 @@ def main(grid, context):
         evaluate=[metrics["eval_loss"] for metrics in result.evaluate_metrics_clientapp.values()],
     )
 '''
+CLASSIC = '''
+import os, pathlib, time
+import numpy as np
+from flwr.app import ArrayRecord
+from flwr.client import ClientApp, NumPyClient
+from flwr.common import ndarrays_to_parameters, parameters_to_ndarrays
+from flwr.server import Server, ServerApp, ServerAppComponents, ServerConfig, SimpleClientManager
+from flwr.server.strategy import *
+
+LOSSES, MODELS = [], []
 
 
-def write_app(folder, base="FedAvg", options="", changes=()):
+def first():
+    """The initial model. Each organisation's differs if it has the file `other`, and only the creator's counts."""
+    return [np.full(4, 9 * os.path.exists("other"), np.float32), np.zeros(1)]
+
+
+class Site(NumPyClient):
+    """Gradient descent with a momentum that is kept in `context.state`."""
+
+    def __init__(self, context):
+        self.part, self.state = context.node_config["partition-id"], context.state
+        random = np.random.default_rng(self.part)
+        self.x = random.normal(size=((40, 60, 400, 9, 70)[self.part], 4))
+        noise = context.run_config["data.noise"] * random.normal(size=len(self.x))
+        self.y = self.x @ [1, -2, 3, 0.5] + self.part + noise
+
+    def get_parameters(self, config):
+        return first()
+
+    def fit(self, parameters, config):
+        (w, b), x, y = parameters, self.x, self.y
+        gradient = x.T @ (x @ w + b - y) / len(y)
+        if "momentum" in self.state:
+            gradient += 0.5 * self.state["momentum"]["0"].numpy()
+        self.state["momentum"] = ArrayRecord([gradient])
+        if (flag := pathlib.Path(f"hang-in-{config['round']}")).exists():
+            flag.rename("hanging")
+            time.sleep(600)
+        arrays = [np.float32(w - config["lr"] * gradient), b - config["lr"] * np.mean(x @ w + b - y)]
+        return arrays, len(y), {"train_loss": float(np.sum(gradient**2)), "site": "ABCDE"[self.part], "late": False}
+
+    def evaluate(self, parameters, config):
+        errors = self.x @ parameters[0] + parameters[1] - self.y
+        return float(np.mean(errors**2)), 30, {"accuracy": float(np.mean(abs(errors) < 2))}
+
+
+class Mine(BASE):
+    """It drops late replies, collects the losses in its module, and saves a checkpoint of each model."""
+
+    def aggregate_fit(self, server_round, results, failures):
+        LOSSES.append(max(fit.metrics["train_loss"] for _, fit in results))
+        results = [(proxy, fit) for proxy, fit in results if not fit.metrics["late"]]
+        parameters, metrics = super().aggregate_fit(server_round=server_round, results=results, failures=failures)
+        if parameters is not None:
+            np.save(f"checkpoint-{server_round}.npy", parameters_to_ndarrays(parameters)[0])
+        return parameters, metrics
+
+
+class Saving(Server):
+    def fit(self, num_rounds, timeout):
+        history, seconds = super().fit(num_rounds, timeout)
+        b, evaluate = ([loss for _, loss in each] for each in (history.losses_centralized, history.losses_distributed))
+        np.savez("final.npz", w=MODELS[-1], b=b, train=LOSSES, evaluate=evaluate)
+        return history, seconds
+
+
+def server_fn(context):
+    rounds = context.run_config["rounds"]
+
+    def evaluate(number, arrays, config):
+        if number == rounds:
+            MODELS.append(arrays[0])
+        return arrays[1].item(), {}
+
+    strategy = Mine(
+        on_fit_config_fn=lambda number: {"round": number, "lr": context.run_config["lr"] * 0.9**number},
+        fit_metrics_aggregation_fn=lambda replies: {"sites": "".join(sorted(each["site"] for _, each in replies))},
+        evaluate_fn=evaluate,
+        OPTIONS
+    )
+    saving = Saving(client_manager=SimpleClientManager(), strategy=strategy)
+    return ServerAppComponents(server=saving, config=ServerConfig(num_rounds=rounds))
+
+
+client, server = ClientApp(lambda context: Site(context).to_client()), ServerApp(server_fn=server_fn)
+'''
+INITIAL = "initial_parameters=ndarrays_to_parameters(first())"
+CONFIG = {"rounds": 4, "lr": 0.2, "data.noise": 0.1}
+
+
+def write_app(folder, base="FedAvg", options="", changes=(), source=APP):
     """Write the app with a strategy, and with pairs of a text and its replacement; return the folder."""
-    texts = {"pyproject.toml": PROJECT, "lines.py": APP.replace("BASE", base).replace("OPTIONS", options)}
+    texts = {"pyproject.toml": PROJECT, "lines.py": source.replace("BASE", base).replace("OPTIONS", options)}
     for old, new in changes:
         assert any(old in text for text in texts.values()), old
         texts = {name: text.replace(old, new) for name, text in texts.items()}
@@ -127,6 +217,8 @@ def write_app(folder, base="FedAvg", options="", changes=()):
 
 class PlainGrid:
     """A grid that calls each node's ClientApp, with copies of the messages."""
+
+    run = SimpleNamespace(run_id=1)
 
     def __init__(self, client, count, config):
         self.client = client
@@ -141,16 +233,28 @@ class PlainGrid:
         return [self.client(each, self.contexts[each.metadata.dst_node_id]) for each in copies]
 
 
+def as_script(app):
+    """Return the app's module, which cannot be imported by its name, like a script or a notebook."""
+    spec = importlib.util.spec_from_file_location("script", app / "lines.py")
+    module = importlib.util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+    return module
+
+
+def flowers(app, nodes, **changes):
+    """Return what the app saves under Flower, in a new folder beside it."""
+    (folder := app.parent / "flowers").mkdir()
+    with chdir(folder):
+        return run_with_flower(app, nodes, **changes)
+
+
 def run_with_flower(app, nodes, **changes):
     """Run the app in the working directory, as Flower's server would; return what it has saved."""
     with suppress(ImportError):
         from flwr.supercore.task_identity import TaskIdentity
 
         TaskIdentity.run_id = TaskIdentity.node_id = TaskIdentity.task_id = 1
-    spec = importlib.util.spec_from_file_location("oracle", app / "lines.py")
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    config = {"rounds": 4, "lr": 0.2, "data.noise": 0.1} | changes
+    module, config = as_script(app), CONFIG | changes
     module.server(PlainGrid(module.client, nodes, config), Context(1, 1, {}, RecordDict(), config))
     return saved(app.cwd())
 

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
-from flower_app import assert_same, run_with_flower, saved, write_app
+from flower_app import CLASSIC, INITIAL, assert_same, run_with_flower, saved, write_app
 from waiting import wait_for
 
 import fabric_fl as fl
@@ -31,7 +31,7 @@ ALONE = "min_train_nodes=1, min_evaluate_nodes=1, min_available_nodes=1"
 
 @pytest.fixture(scope="module")
 def network():
-    with fl.local_network(NAMES, tokens=900) as started:
+    with fl.local_network(NAMES, tokens=1000) as started:
         yield started
 
 
@@ -53,10 +53,18 @@ def process(folder, *arguments):
         started.wait()
 
 
-@pytest.mark.parametrize("masked", [[], ["--masked"]], ids=["plain", "masked"])
-def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_holds(network, tmp_path, masked):
+@pytest.mark.parametrize(
+    ("masked", "written"),
+    [
+        ([], {"options": "eta=0.3"}),
+        (["--masked"], {"options": f"eta=0.3, tau=0.001, {INITIAL}", "source": CLASSIC}),
+    ],
+    ids=["plain", "masked-classic"],
+)
+def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_holds(network, tmp_path, masked, written):
     task = f"killed-{next(NUMBERS)}"
-    apps = {name: write_app(tmp_path / name / "app", "FedAdam", "eta=0.3") for name in NAMES}
+    apps = {name: write_app(tmp_path / name / "app", "FedAdam", **written) for name in NAMES}
+    (tmp_path / "South" / "other").touch()
 
     def job(name, *more):
         where = ["--task", task, "--profile", network[name].profile, *masked]
@@ -76,9 +84,73 @@ def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_hold
     for name in NAMES:
         assert_same(ours := saved(tmp_path / name), expected, expected.keys() - {"train", "evaluate"})
         assert (len(ours["train"]), len(ours["evaluate"])) == (4, 4)
+        assert "differs from Flower" not in (tmp_path / name / "log").read_text()
     assert sum(score.payment for score in network["North"].result(task).scores.values()) > 380
     with process(tmp_path, "audit", task, "--profile", network["South"].profile) as audit:
         assert audit.wait() == 0, (tmp_path / "log").read_text()
+
+
+STOPPING = """
+    def configure_train(self, server_round, arrays, config, grid):
+        if os.path.exists(f"stop-before-{server_round}"):
+            self.is_done = True
+        if hasattr(self, "is_done"):
+            return []
+"""
+
+
+@pytest.mark.parametrize("masked", [[], ["--masked"]], ids=["plain", "masked"])
+def test_the_others_learn_of_a_member_that_stops_early_and_each_committed_round_is_paid(network, tmp_path, masked):
+    """Without masks, two go on until the second has stopped, too. With masks, the creator does what its job says."""
+    task = f"early-{next(NUMBERS)}"
+    changes = [
+        ("\n    def configure_train(self, server_round, arrays, config, grid):\n", STOPPING),
+        ("        np.save(f", "        if replies:\n            np.save(f"),
+    ]
+    app = write_app(tmp_path / "app", changes=changes)
+    for name, number in (("East", 2), ("South", 3)):
+        (tmp_path / name).mkdir()
+        (tmp_path / name / f"stop-before-{number}").touch()
+
+    def job(name, *more):
+        where = ["--task", task, "--profile", network[name].profile, *masked]
+        return process(tmp_path / name, "run", app, *where, f"--node-config=partition-id={NAMES.index(name)}", *more)
+
+    def log(name):
+        return (tmp_path / name / "log").read_text()
+
+    outcome = "cannot continue" if masked else "continues"
+    notice = f"East (Org3MSP) trains no more, because its program has ended. {task} {outcome} without its updates."
+    with job("North", "--create", "--budget", 40) as north, job("South") as south, job("East") as east:
+        wait_for(lambda: notice in log("North") or north.poll() is not None, 300)
+        if masked:
+            network["North"].ledger.cancel_task(task)
+        codes = [each.wait() for each in (north, south, east)]
+
+    assert codes == [0, 0, 0], [log(name)[-2000:] for name in NAMES]
+    assert notice in log("North")
+    assert f"`fabric-fl task cancel {task}`" in log("North")
+    result = network["North"].result(task)
+    assert [len(row["trainers"]) for row in result.history] == ([3] if masked else [3, 2])
+    status = network["North"].ledger.status(task)
+    assert (status.state, status.unsettled) == ("cancelled", ())
+    assert sum(score.payment for score in result.scores.values()) >= 7 * result.number
+    assert np.array_equal(saved(tmp_path / "North")["w"], result.committed.tensors.arrays()[0])
+    assert np.array_equal(saved(tmp_path / "East")["w"], np.load(tmp_path / "North" / "checkpoint-1.npy"))
+    assert ("your ServerApp has ended with model 1" in log("East")) is not bool(masked)
+
+
+def test_a_job_reports_that_its_strategy_drops_its_own_reply(network, tmp_path):
+    late = [('"late": False', '"late": config["round"] == 2')]
+    app = write_app(tmp_path / "app", changes=late, source=CLASSIC)
+    where = {"task": "late", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
+    arguments = ["--task", "late", "--profile", network["South"].profile, "--node-config", "partition-id=1"]
+    with process(tmp_path / "South", "run", app, *arguments):
+        result = fl.flower.run(app, **where, create=True, trainers=["North", "South"])
+
+    assert [sentence.partition(".")[0] for sentence in result.differences] == [
+        "your strategy drops your reply in round 2, without effect"
+    ]
 
 
 def test_a_fork_of_the_client_app_gets_no_threads_of_grpc(network, tmp_path):
@@ -238,12 +310,12 @@ BY_NODE = """[
         ({"options": "min_available_nodes=4"}, "`min_available_nodes` is 4, and there are only 3"),
         ({"changes": [("    initial = ", OWN_MESSAGES)]}, "sends its own messages"),
         ({"changes": [("super().configure_train(server_round, arrays, config, grid)", BY_NODE)]}, "different train"),
-        ({"changes": [("@server.main()", "")]}, "does not use Flower's Message API"),
+        ({"changes": [("@server.main()", "")]}, "the ClientApp has no `client_fn`"),
         ({"changes": [("import os,", "import not_installed, os,")]}, "No module named 'not_installed'"),
         ({"changes": [("lines:client", "lines:other")]}, "module lines has no other"),
         ({"changes": [("    initial = ", "    return\n    initial = ")]}, "ended without training"),
     ],
-    ids=["rule", "nodes", "query", "by-node", "server-fn", "import", "name", "no-start"],
+    ids=["rule", "nodes", "query", "by-node", "no-main", "import", "name", "no-start"],
 )
 def test_an_app_that_a_task_cannot_express_is_refused_before_the_task_exists(network, tmp_path, app, message):
     with pytest.raises(FlowerAppError, match=message):

@@ -1,7 +1,7 @@
 """`fabric-fl run` as a simulation: an unchanged Flower App gives what Flower's own code gives."""
 
-import contextlib
 import json
+import pickle
 import re
 import shlex
 import subprocess
@@ -12,7 +12,7 @@ from pathlib import Path
 import flwr
 import numpy as np
 import pytest
-from flower_app import assert_same, run_with_flower, saved, write_app
+from flower_app import assert_same, flowers, saved, write_app
 from flwr.serverapp.strategy import FedAvg, Strategy
 from packaging.version import Version
 
@@ -44,12 +44,6 @@ def nothing_stays_changed(tmp_path, monkeypatch):
     assert "flower-job" not in [thread.name for thread in threading.enumerate()]
 
 
-def flowers(app, nodes, **config):
-    (folder := app.parent / "flowers").mkdir()
-    with contextlib.chdir(folder):
-        return run_with_flower(app, nodes, **config)
-
-
 @pytest.mark.parametrize(
     ("base", "options", "nodes", "arguments"),
     [
@@ -73,6 +67,8 @@ def test_models_checkpoints_and_metrics_are_flowers(tmp_path, base, options, nod
     assert sum(score.payment for score in result.scores.values()) > 9_000
     assert {"loss", "accuracy"} <= result.history[-1].keys()
     assert ("masked" in arguments) == (result.committed.task.masking is not None)
+    assert result.differences == ()
+    assert np.array_equal(np.load("checkpoint-4.npy"), result.model[0])
 
 
 def test_flowers_defaults_hold_and_the_ledger_samples_the_strategys_share(tmp_path):
@@ -84,6 +80,9 @@ def test_flowers_defaults_hold_and_the_ledger_samples_the_strategys_share(tmp_pa
     assert (task.k, task.min_updates, task.aggregation.to_json()) == (9, 2, {"rule": "none"})
     assert len(result.history[0]["trainers"]) == 9
     assert "loss" not in result.history[0]
+    assert result.differences == (
+        "the ledger selects the 9 of 10 nodes that train in a round, and Flower would draw others",
+    )
 
 
 def test_a_node_that_is_not_sampled_scores_with_the_state_of_its_last_training(tmp_path):
@@ -134,7 +133,7 @@ def test_a_restarted_server_app_does_not_get_another_model_in_place_of_a_deleted
     assert list(again["b"]) == list(first["b"][3:])
 
 
-def test_a_server_app_that_ends_early_ends_the_job(tmp_path, caplog):
+def test_a_server_app_that_ends_early_ends_the_task_and_each_committed_round_is_paid(tmp_path, caplog):
     leaving = ("lambda number, arrays: ", "lambda number, arrays: 1 / (number - 2) and ")
     outer = (
         "def outer(grid, context):\n    try:\n        main(grid, context)\n    except ZeroDivisionError:\n        pass"
@@ -146,6 +145,81 @@ def test_a_server_app_that_ends_early_ends_the_job(tmp_path, caplog):
 
     assert result.number == 2
     assert "the ServerApp has ended after round 2" in caplog.text
+    assert sum(score.payment for score in result.scores.values()) == pytest.approx(10_000 * 2 / 4, abs=10)
+    assert result.differences == ()
+
+
+def test_after_the_tasks_stop_the_server_app_saves_the_last_model(tmp_path):
+    app = write_app(tmp_path / "app", changes=[('"eval_loss": float(np.mean(errors**2))', '"eval_loss": 1.0')])
+
+    result = fl.flower.run(app, run_config={"rounds": 9}, stop={"metric": "loss", "patience": 1})
+
+    ours = saved(Path.cwd())
+    assert result.number < 8
+    assert np.array_equal(ours["w"], result.model[0])
+    assert [name for name in ours if "-" in name] == [f"checkpoint-{j}" for j in (*range(1, result.number + 1), 9)]
+    assert [sentence.partition(".")[0] for sentence in result.differences] == [
+        f"app has ended with model {result.number} of 9"
+    ]
+
+
+UNLIKE = """
+class Mine(FedAvg):
+    drift, seen = [], []
+
+    def configure_train(self, number, *arguments):
+        messages = super().configure_train(number, *arguments)
+        return messages[:2] if self.seen else messages
+
+    def configure_evaluate(self, number, *arguments):
+        return super().configure_evaluate(number, *arguments) if number == 2 else []
+
+    def aggregate_evaluate(self, number, replies):
+        self.seen += [reply.content["arrays"]["w"].numpy().sum() for reply in replies]
+
+    def aggregate_train(self, number, replies):
+        self.drift.append(np.ptp([reply.content["arrays"]["b"].numpy() for reply in replies]))
+        np.savez("noted.npz", drift=self.drift, seen=self.seen)
+        for reply in replies:
+            reply.content["metrics"]["num-examples"] *= 1 + bool(self.seen) * reply.metadata.src_node_id / 1000
+        return super().aggregate_train(number, replies)
+"""
+
+
+def test_each_difference_is_reported_when_it_appears_and_again_in_the_result_also_after_a_restart(tmp_path, caplog):
+    changes = [
+        ("class Mine(", f"{UNLIKE}\nclass Unused("),
+        ('"num-examples": len(y)', '"num-examples": len(y) + 0.004'),
+        ('RecordDict({"metrics"', 'RecordDict({"arrays": echo, "metrics"'),
+        (
+            "    errors = ",
+            '    echo = ArrayRecord({**message.content["arrays"], "w": Array(np.ones(999))})\n    errors = ',
+        ),
+    ]
+    app = write_app(tmp_path / "app", changes=changes)
+    arguments = {"run_config": {"rounds": 3}, "directory": tmp_path / "network"}
+
+    result = fl.flower.run(app, **arguments)
+
+    beginnings = [
+        "your strategy chooses",
+        "the ClientApp evaluates in every",
+        "`num-examples` is rounded",
+        "model 3 is",
+    ]
+    assert len(result.differences) == len(beginnings)
+    for sentence, beginning in zip(result.differences, beginnings, strict=True):
+        assert sentence.startswith(beginning)
+        assert caplog.text.count(f"this differs from Flower: {sentence}") == 1
+    assert pickle.loads(pickle.dumps(result)).differences == result.differences
+    with np.load("noted.npz") as noted:
+        assert noted["drift"].shape == (3,)
+        assert noted["drift"].min() > 0.1
+        assert list(noted["seen"]) == [999] * 3
+    replies = [file.stat().st_size for file in tmp_path.glob("network/**/*-evaluate.reply")]
+    assert len(replies) == 3
+    assert max(replies) < 999
+    assert fl.flower.run(app, **arguments).differences == result.differences
 
 
 @pytest.mark.parametrize(

@@ -120,5 +120,7 @@ def run(
         "history": result.history,
         "scores": [asdict(score) for score in result.scores.values()],
         "findings": result.scores.findings,
+        "differences": result.differences,
     }
-    out.text(f"{result.history}\n\n{result.scores}\n\nModel {result.number}: {result.digest}", value)
+    differences = "".join(f"This differs from Flower: {sentence}.\n" for sentence in result.differences)
+    out.text(f"{result.history}\n\n{result.scores}\n\n{differences}Model {result.number}: {result.digest}", value)

@@ -52,14 +52,14 @@ def restoring_variables(roots: Iterable[object]) -> Iterator[None]:
 
 
 def _reachable(roots: Iterable[object]) -> Iterable[Any]:
-    found: dict[int, Any] = {}
+    by_id: dict[int, Any] = {}
     stack = list(roots)
     while stack:
         item = stack.pop()
-        if id(item) not in found and item is not sys.modules and not isinstance(item, str | bytes | int | float):
-            found[id(item)] = item
+        if id(item) not in by_id and item is not sys.modules and not isinstance(item, str | bytes | int | float):
+            by_id[id(item)] = item
             stack += _contents(item)
-    return found.values()
+    return by_id.values()
 
 
 def _contents(item: Any) -> list[Any]:

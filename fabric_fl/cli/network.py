@@ -15,7 +15,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Callable
-from contextlib import redirect_stdout
+from contextlib import redirect_stdout, suppress
 from pathlib import Path
 
 import click
@@ -522,7 +522,7 @@ def _network_status_json(now: networks.NetworkStatus) -> dict[str, object]:
                 "name": organisation.name,
                 "msp_id": organisation.msp_id,
                 "gateway": _gateway(now.plan, organisation),
-                "ca": None if isinstance(organisation, Guest) else f"https://{organisation.ca}",
+                "ca": None if isinstance(organisation, Guest) else f"https://{_authority(now, organisation)}",
                 "profile": str(now.home / organisation.name),
                 "endorses": not now.endorses[organisation.name],
                 "problem": now.endorses[organisation.name],
@@ -534,6 +534,15 @@ def _network_status_json(now: networks.NetworkStatus) -> dict[str, object]:
 
 def _gateway(plan: Plan, member: Organisation | Guest) -> str:
     return str((plan.consortium.operator_of(member) if isinstance(member, Guest) else member).peers[0])
+
+
+def _authority(now: networks.NetworkStatus, member: Organisation) -> str:
+    """Return the address at which this machine reaches a member's CA, which may listen only on loopback."""
+    from hlf.profile import ConnectionProfile, ProfileError
+
+    with suppress(ProfileError):  # The member's first `up` has not finished.
+        return ConnectionProfile.load(now.home / member.name).authority.url.partition("://")[2]
+    return str(member.ca)
 
 
 def _log_of(now: networks.NetworkStatus, name: str) -> str:
@@ -564,7 +573,7 @@ def _print_status(now: networks.NetworkStatus) -> None:
             organisation.name,
             organisation.msp_id,
             _gateway(now.plan, organisation),
-            "-" if isinstance(organisation, Guest) else str(organisation.ca),
+            "-" if isinstance(organisation, Guest) else _authority(now, organisation),
             now.endorses[organisation.name] or "yes",
         )
         for organisation in now.plan.members

@@ -10,6 +10,7 @@ With --deployment, it runs the units and the images instead, and records that in
 
 from __future__ import annotations
 
+import atexit
 import datetime
 import json
 import os
@@ -26,7 +27,7 @@ ROOT = Path(__file__).parent.parent
 sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("support", "integration")]
 
 from fabric_programs import MISSING  # noqa: E402 -- after its directory is known
-from hosts import missing_for_hosts  # noqa: E402
+from hosts import missing_for_hosts, remove_abandoned  # noqa: E402
 from images import KEPT_VARIABLE, available_images  # noqa: E402
 
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program  # noqa: E402
@@ -92,6 +93,8 @@ def deployment() -> int:
         print(f"make test-deployment needs {', '.join(missing)}.", file=sys.stderr)
         return 2
     before = tree()
+    remove_abandoned()
+    atexit.register(remove_abandoned)
     with available_images() as images, tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
         images.sdk()  # All files of tests need it, and they run side by side.
         checks = suite("deployment", {KEPT_VARIABLE: str(images.folder)}, DEPLOYMENT, Path(folder) / "report.xml")

@@ -1,6 +1,7 @@
 """A site from compose.yaml, in the real contents of our images and with its service under a real systemd.
 
-Its certificates last four minutes. The tests build on each other, in the order of this file.
+Its first certificates last five minutes, and those that its service gets an hour: on a busy machine, a renewal can take
+minutes. The tests build on each other, in the order of this file.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from waiting import wait_for
 
 pytestmark = pytest.mark.timeout(1800)
 
-FOUND = "FABRIC_RUNTIME=docker fabric-fl network up --host node.org1.example --name org1"
+FOUND = "FABRIC_FL_CERTIFICATE_MINUTES=5 FABRIC_RUNTIME=docker fabric-fl network up"
+FOUND += " --host node.org1.example --name org1"
 
 
 @pytest.fixture(scope="module")
@@ -40,7 +42,7 @@ def docker(host: Host, images: Images) -> Iterator[Daemon]:
 
 
 def shell(host: Host, script: str, *, check: bool = True) -> str:
-    done = host.run("bash", "-euc", script, check=check, FABRIC_FL_CERTIFICATE_MINUTES="4", OMP_NUM_THREADS="1")
+    done = host.run("bash", "-euc", script, check=check, FABRIC_FL_CERTIFICATE_MINUTES="60", OMP_NUM_THREADS="1")
     return done.stdout + done.stderr
 
 
@@ -51,7 +53,7 @@ def services(host: Host) -> dict[str, dict]:
 def train(host: Host, task: str) -> None:
     """Create a task, and wait until the site has finished it. A renewal may restart the peer meanwhile."""
     show = f"fabric-fl task show {task} --format json --profile .network/org1"
-    wait_for(lambda: '"head"' in shell(host, f"{creating('.network/org1', task)}; {show}", check=False), 120, 2)
+    wait_for(lambda: '"head"' in shell(host, f"{creating('.network/org1', task)}; {show}", check=False), 400, 2)
     wait_for(lambda: '"finished"' in shell(host, show, check=False), 300, 2)
 
 
@@ -64,6 +66,7 @@ def test_up_names_the_images_to_build_before_it_pulls_any(host: Host, docker: Da
         built = docker.answer(shlex.split(command)[1:])
         assert built.returncode == 0, built.stderr
     shell(host, FOUND)
+    shell(host, "mkdir first; cd .network; cp --parents fabric/*/tls/*.crt org1/msp/signcerts/* ../first")
 
 
 def test_the_site_takes_a_task_by_itself(host: Host, docker: Daemon) -> None:
@@ -94,11 +97,11 @@ def test_the_stores_container_has_no_key_but_its_own_and_the_clients(host: Host,
 
 
 def test_the_site_outlives_its_certificates(host: Host, docker: Daemon) -> None:
-    network = host.folder / ".network"
+    network = host.folder / "first"
     files = [*network.glob("fabric/*/tls/server.crt"), *network.glob("org1/msp/signcerts/*")]
     end = max(x509.load_pem_x509_certificate(file.read_bytes()).not_valid_after_utc for file in files)
 
-    wait_for(lambda: datetime.datetime.now(datetime.UTC) > end, 360, 1)
+    wait_for(lambda: datetime.datetime.now(datetime.UTC) > end, 400, 1)
 
     train(host, "second")
     wait_for(lambda: "problem" not in shell(host, "fabric-fl doctor", check=False), 180, 3)

@@ -7,6 +7,7 @@ control group without limits, which is removed with it.
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -15,7 +16,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from guard import VARIABLE
-from images import PATH, Image, scratch_folder
+from images import PATH, SCRATCH, Image, scratch_folder
 from machines import Machine, machines
 from waiting import wait_for
 
@@ -55,6 +56,7 @@ class Host:
         self.machine, self.folder = machine, machine.folder
         self._image, self._disk = image, disk
         self._name = f"{disk.parent.name}-{disk.name}".replace("_", "x")
+        self._groups = [group / self._name for group in _control_groups()]
         self._container: subprocess.Popen[bytes] | None = None
         self._systemd = 0
         os.chown(self.folder, USER_ID, USER_ID)
@@ -67,7 +69,7 @@ class Host:
         options += [f"--bind-ro={path.resolve()}:/opt/fabric/{name}" for name, path in programs.items()]
         options += ["--", "systemd.show_status=no", *(f"systemd.mask={unit}" for unit in _UNWANTED)]
         arguments = [":".join(self._image.layers), self._disk, self.machine.network_namespace, *options]
-        variables = {"PATH": PATH, "CONTROL_GROUPS": " ".join(map(str, self._control_groups()))}
+        variables = {"PATH": PATH, "CONTROL_GROUPS": " ".join(map(str, self._groups))}
         variables[VARIABLE] = os.environ.get(VARIABLE, "")
         self._container = subprocess.Popen(
             ["unshare", "--mount", "sh", "-euc", _BOOT, "sh", *arguments], env=variables, stdin=subprocess.DEVNULL
@@ -89,9 +91,8 @@ class Host:
             os.kill(self._systemd or self._container.pid, signal.SIGKILL)
         self._container.wait(120)
         self._container, self._systemd = None, 0
-        for group in self._control_groups():
-            for folder, _, _ in os.walk(group, topdown=False):
-                Path(folder).rmdir()
+        for group in self._groups:
+            _remove_group(group)
 
     def reinstall(self) -> None:
         """Boot a switched-off host as a new one. Its home folder stays."""
@@ -143,14 +144,27 @@ class Host:
                     return int(status.parent.name)
         return 0
 
-    def _control_groups(self) -> list[Path]:
-        """Return the groups in which its systemd tracks units: below this process's, whose limits thus stay."""
-        own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
-        groups = []
-        for _, top, kind, options, *_ in map(str.split, Path("/proc/self/mounts").read_text().splitlines()):
-            if kind == "cgroup2" or "name=systemd" in options:
-                groups.append(Path(top + own["" if kind == "cgroup2" else "name=systemd"], self._name))
-        return groups
+
+def _control_groups() -> Iterator[Path]:
+    """Yield this process's groups in systemd's hierarchies. Those of hosts are below them, so that limits stay."""
+    own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
+    for _, top, kind, options, *_ in map(str.split, Path("/proc/self/mounts").read_text().splitlines()):
+        if kind == "cgroup2" or "name=systemd" in options:
+            yield Path(top + own["" if kind == "cgroup2" else "name=systemd"])
+
+
+def _remove_group(group: Path) -> None:
+    for folder, _, _ in os.walk(group, topdown=False):
+        Path(folder).rmdir()
+
+
+def remove_abandoned() -> None:
+    """Remove the folders and control groups that tests have left because their process was killed."""
+    for parent in (*_control_groups(), SCRATCH):
+        for path in parent.iterdir():
+            if (name := re.match(r"fabric-fl-(\d+)-\w{8}(-\d+)?$", path.name)) and not Path("/proc", name[1]).exists():
+                with suppress(OSError):  # Its hosts are still shutting down, and the next run tries again.
+                    shutil.rmtree(path) if parent == SCRATCH else _remove_group(path)
 
 
 @contextmanager

@@ -23,6 +23,8 @@ ROOT = Path(__file__).parents[2]
 KEPT_VARIABLE = "DEPLOYMENT_IMAGES"
 """Names a folder in which Debian and the images are kept between runs. Delete an image there to build it again."""
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+SCRATCH = Path("/var/lib")
+"""Where the tests keep their folders. In /tmp, the service may write anyway."""
 SDK = "fabric-fl:sdk"
 _PACKAGES = "ca-certificates,dbus,python-is-python3,python3-pip,python3-venv,sudo,systemd,systemd-sysv"
 _TRUSTED = "/etc/ssl/certs/ca-certificates.crt"
@@ -202,8 +204,8 @@ def _copy(origin: Path, names: Sequence[str], target: str) -> None:
 
 @contextmanager
 def scratch_folder() -> Iterator[Path]:
-    """Yield a folder that is deleted afterwards. It is not in /tmp, where the service may write anyway."""
-    with tempfile.TemporaryDirectory(prefix="fabric-fl-", dir="/var/lib") as folder:
+    """Yield a folder that is deleted afterwards. Its name has this process's ID."""
+    with tempfile.TemporaryDirectory(prefix=f"fabric-fl-{os.getpid()}-", dir=SCRATCH) as folder:
         yield Path(folder)
 
 

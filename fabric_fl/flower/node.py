@@ -196,8 +196,9 @@ class Node:
 
     def _count_and_metrics(self, reply: Message) -> tuple[float, dict[str, float]]:
         key = self._run.count_key
-        classic = [reply.content.config_records.get(name, {}) for name in ("fitres.metrics", "evaluateres.metrics")]
-        records = (*classic, *reply.content.metric_records.values())
+        classic = ("fitres.metrics", "evaluateres.metrics")  # A classic client's metrics may be texts, too.
+        records: list[Any] = [reply.content[name] for name in classic if name in reply.content]
+        records += reply.content.metric_records.values()
         metrics = {name: value for record in records for name, value in record.items()}
         numbers = numbers_in(metrics)
         if key not in numbers:

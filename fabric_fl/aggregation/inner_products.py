@@ -23,6 +23,9 @@ _RUN = 1 << 11
 """Elements whose squares are summed without a split. That is exact for values of up to 2^21, which are changes of
 0.125 in the usual quantisation."""
 
+_PIECE = 1 << 15
+"""Elements that are converted at a time, so that they are still in a core's cache when they are squared."""
+
 
 class Products:
     """Accumulate the inner product of q_i and q_j for every pair of updates, or only for i = j.
@@ -84,13 +87,16 @@ def sums_of_squares(q: Int32) -> list[int]:
 
     No square is negative, so a float64 sum below 2^53 was never rounded. Only a row with a larger sum is split.
     """
-    sums, whole = [], q.shape[1] - q.shape[1] % _RUN
+    values, starts, sums = np.empty(_PIECE), range(0, q.shape[1], _PIECE), []
+    left, right = values.reshape(-1, 1, _RUN), values.reshape(-1, _RUN, 1)
+    runs = np.zeros((len(starts), _PIECE // _RUN, 1, 1))
     for row in q:
-        values = row.astype(np.float64)
-        runs, rest = values[:whole].reshape(-1, _RUN), values[whole:]
-        parts = [*(runs[:, None, :] @ runs[:, :, None]).ravel().tolist(), np.dot(rest, rest)]
-        if max(parts) < FLOAT64_EXACT_LIMIT:
-            sums.append(sum(map(int, parts)))
+        for start, out in zip(starts, runs, strict=True):
+            piece = row[start : start + _PIECE]
+            values[: len(piece)], values[len(piece) :] = piece, 0
+            np.matmul(left, right, out=out)
+        if runs.max(initial=0) < FLOAT64_EXACT_LIMIT:
+            sums.append(sum(runs.astype(np.int64).ravel().tolist()))
         else:
             products = Products(1, pairs=False)
             products.add(row[None])

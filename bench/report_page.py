@@ -7,7 +7,7 @@ import multiprocessing
 import os
 import sys
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 
@@ -19,7 +19,7 @@ Part = Callable[[Executor, Path | None], Iterable[str]]
 
 def run_parts(description: str, page: Path, parts: Mapping[str, Part], on_request: Collection[str] = ()) -> None:
     """Run the part that the command line names, or all but those `on_request`, and write them into `page`."""
-    parser = argparse.ArgumentParser(prog=f"python -m bench.{page.parent.name}", description=description)
+    parser = argparse.ArgumentParser(prog=f"python -m {sys.modules['__main__'].__package__}", description=description)
     parser.add_argument("part", nargs="?", choices=parts, help="the only part to simulate")
     parser.add_argument("--heart", type=Path, metavar="FOLDER", help="the folder with the UCI data set Heart Disease")
     options = parser.parse_args()
@@ -35,6 +35,12 @@ def run_parts(description: str, page: Path, parts: Mapping[str, Part], on_reques
         for name in [options.part] if options.part else [name for name in parts if name not in on_request]:
             print(write(page, name, parts[name](processes, options.heart)))
     print(f"{time.monotonic() - began:.0f} s", file=sys.stderr)
+
+
+def markdown_table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return a table in Markdown, with all columns but the first aligned on the right."""
+    lines = [f"| {' | '.join(cells)} |" for cells in (headings, *rows)]
+    return "\n".join([lines[0], "|---|" + "--:|" * (len(headings) - 1), *lines[1:]])
 
 
 def write(page: Path, part: str, lines: Iterable[str]) -> str:

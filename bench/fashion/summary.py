@@ -6,13 +6,14 @@ Each is empty until its runs are saved.
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from operator import sub, truediv
 from statistics import fmean, median
 from typing import Any
 
 from bench.fashion.data import BATCH_SIZE
 from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, Run
+from bench.report_page import markdown_table
 
 Saved = Mapping[str, Mapping[str, Any]]
 """Each run's results, by its key. Times and memory are lists, with an item for each time that it was measured."""
@@ -95,7 +96,11 @@ def comparison(saved: Saved, *, for_users: bool) -> str:
         for run, record in runs.values()
         if not (for_users and run.name in _FOR_DEVELOPERS)
     ]
-    table = _table(("", "accuracy", "time", "memory", *([] if for_users else ["processor time"])), rows) if rows else ""
+    table = (
+        markdown_table(("", "accuracy", "time", "memory", *([] if for_users else ["processor time"])), rows)
+        if rows
+        else ""
+    )
     return table + ("\n\n\\* Measured at another time, with another version of fabric-fl." if "\\*" in table else "")
 
 
@@ -134,7 +139,7 @@ def targets(saved: Saved) -> str:
             )
             rows.append((run.label, *cells, accuracy))
     headings = ("beside Flower's simulation (target)", "time ÷ Flower's", "memory ÷ Flower's", "accuracy, in points")
-    return "\n\n".join(filter(None, (_table(headings, rows) if rows else "", _fabric_beside_devnet(saved))))
+    return "\n\n".join(filter(None, (markdown_table(headings, rows) if rows else "", _fabric_beside_devnet(saved))))
 
 
 def _judged(value: str, target: str, is_met: bool) -> str:
@@ -164,7 +169,7 @@ def convergence(saved: Saved) -> str:
             cells.setdefault(run.label, {})[split] = f"{outcome} after {len(shares)} rounds"
     splits = {split: name for split, name in SPLIT_NAMES.items() if converged(saved, split)}
     rows = [(label, *(own.get(split, "") for split in splits)) for label, own in cells.items()]
-    return _table(("", *splits.values()), rows) if rows else ""
+    return markdown_table(("", *splits.values()), rows) if rows else ""
 
 
 def best_settings(saved: Saved) -> str:
@@ -208,9 +213,3 @@ def _last_accuracy(record: Mapping[str, Any]) -> float:
 def _outcome(record: Mapping[str, Any]) -> str:
     """Return a benchmark run's final accuracy and duration as text, such as "85.0% in 120 s"."""
     return f"{_last_accuracy(record):.1%} in {record['seconds']:.0f} s"
-
-
-def _table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Format headings and rows as a Markdown table, with all columns but the first aligned on the right."""
-    lines = [f"| {' | '.join(cells)} |" for cells in (headings, *rows)]
-    return "\n".join([lines[0], "|---|" + "--:|" * (len(headings) - 1), *lines[1:]])

@@ -18,6 +18,7 @@ from bench import sites
 from bench.guard import members, network
 from bench.guard.rounds import Rounds, Weights, task
 from bench.pay.data import Examples
+from bench.report_page import markdown_table
 
 ROUNDS, HIDDEN, COUNTS = 15, 24, (3, 5, 10)
 _PRETRAINING = 20  # epochs
@@ -254,7 +255,6 @@ def return_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
 
 
 def _table(title: str, rows: Mapping[str, list], columns: Mapping[str, Callable[..., object]]) -> Iterator[str]:
-    yield f"| {title} | {' | '.join(name.strip() for name in columns)} |"
-    yield f"|---|{'--:|' * len(columns)}"
-    for name, tasks in {**rows, "**all**": [each for row in rows.values() for each in row]}.items():
-        yield f"| {name} | {' | '.join(str(cell(tasks)) for cell in columns.values())} |"
+    rows = {**rows, "**all**": [each for row in rows.values() for each in row]}
+    cells = ([name, *(str(cell(tasks)) for cell in columns.values())] for name, tasks in rows.items())
+    yield markdown_table([title, *map(str.strip, columns)], cells)

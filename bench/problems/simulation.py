@@ -14,9 +14,10 @@ import numpy as np
 from bench.pay.batches import MAX_WEIGHT_RATIO, score_round, score_scales, task_of
 from bench.pay.data import Dataset, Examples
 from bench.pay.networks import Network, Stack
-from fabric_fl.aggregation.millionths import NUM_EXAMPLES, encode_metrics
+from fabric_fl.aggregation.millionths import COMPARED_MODEL, NUM_EXAMPLES, OWN_ADVANTAGE, encode_metrics
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.problems import Evidence, TaskProblem, task_problems
+from fabric_fl.scoring.own_update import own_advantage
 from fabric_fl.scoring.rounding import rounded_metrics
 from fl_chaincode.incentives import settlement
 from fl_chaincode.incentives.standing_rule import CumulativeScores
@@ -36,10 +37,12 @@ class Measured(NamedTuple):
     Attributes:
         metrics: Each validator's metrics of the new model, in millionths.
         scores: In millionths, `[validator, kind of score, update]`: how much an update helped, and how much was new.
+        advantages: Each validator's `own_advantage`; empty in the rounds in which it is not measured.
     """
 
     metrics: Sequence[dict[str, int]]
     scores: np.ndarray
+    advantages: Sequence[int | None] = ()
 
 
 class Run(NamedTuple):
@@ -61,16 +64,32 @@ def train(data: Dataset, tasks: Sequence[Sequence[Examples]], rounds: int, rando
     scales = [score_scales(network, *first) for first in zip(weights, holdouts, strict=True)]
     known = np.zeros((len(tasks), 0, weights.shape[1]), np.float32)
     measured: list[list[Measured]] = [[] for _ in tasks]
-    for _ in range(rounds):
+    for number in range(1, rounds + 1):
         updates = network.train(weights, training, _RATES[data.kind], EPOCHS, random)
         after = weights + (shares[..., None] * updates).sum(1)
         for index, held in enumerate(holdouts):
             _, by_merit = score_round(network, weights[index], updates[index], known[index], held, scales[index])
             metrics = [encode_metrics(_metrics(network, after[index], part)) for part in held]
-            measured[index].append(Measured(metrics, np.rint(1e6 * by_merit).astype(np.int64)))
+            is_compared = number == COMPARED_MODEL
+            compared = (
+                _advantages(network, weights[index], updates[index], training.sizes[index], held) if is_compared else ()
+            )
+            measured[index].append(Measured(metrics, np.rint(1e6 * by_merit).astype(np.int64), compared))
         weights, known = after, updates
     sizes = zip(training.sizes.tolist(), holdouts, measured, strict=True)
     return [Run(examples, [len(part.y) for part in held], each) for examples, held, each in sizes]
+
+
+def _advantages(
+    network: Network, weights: np.ndarray, changes: np.ndarray, sizes: np.ndarray, holdouts: Sequence[Examples]
+) -> list[int | None]:
+    def of(member: int) -> int | None:
+        others = np.average(np.delete(changes, member, 0), 0, np.delete(sizes, member)).astype(np.float32)
+        return own_advantage(
+            weights, -changes[member], -others, lambda flat: float(network.loss(flat, *holdouts[member]))
+        )
+
+    return [of(member) for member in range(len(holdouts))]
 
 
 def _metrics(network: Network, weights: np.ndarray, part: Examples) -> dict[str, float]:
@@ -125,6 +144,9 @@ def _records(task: Task, run: Run, totals: CumulativeScores) -> Iterator[tuple[M
                 )
             else:
                 openings[name] = Opening(task.id, number, name, "", {}, rounded_metrics(metrics, count))
+        for name, advantage in zip(names, measured.advantages, strict=False):
+            if advantage is not None:
+                openings[name] = replace(openings[name], metrics={**openings[name].metrics, OWN_ADVANTAGE: advantage})
         model = Model(task.id, number, number, 1, None, "", None, names, {}, None, None, names)
         round_ = replace(first, number=number, j=number, groups=task.groups if task.masking else None)
         evidence = settlement.Evidence(model, openings, (), all_attested=True)

@@ -20,6 +20,12 @@ UNRELATED = "unrelated."
 COLUMN_SET, COLUMN_ORDER = f"{UNRELATED}columns", f"{UNRELATED}column-order"
 """Keys for the checksums of a validator's column names, sorted and as they come; see `column_checksums`."""
 
+OWN_ADVANTAGE, COMPARED_MODEL = f"{UNRELATED}own-advantage", 3
+"""Key for a validator's `own_advantage`, and the number of the one model for which it is measured.
+
+Earlier models have learnt too little for a mistake to show. This one's metrics are published in the fourth round.
+"""
+
 ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import logging
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Literal, Protocol, cast
@@ -233,6 +233,7 @@ class JobContext:
         suspensions: Tells whether awaited organisations can no longer act.
         approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
             the ledger when the organisation joins the task.
+        unmasked: In a masked task, the trainer's update for `COMPARED_MODEL`, until the next model is trained.
     """
 
     def __init__(self, organisation: OrganisationContext, task: Task, options: RunOptions) -> None:
@@ -253,6 +254,7 @@ class JobContext:
         self.weights = Weights(self.ledger, task.id)
         self.suspensions = Suspensions(organisation.ledger.participants)
         self.approval = options.approval
+        self.unmasked: Tensors | None = None
 
     @property
     def msp_id(self) -> str:
@@ -284,10 +286,10 @@ class JobContext:
         """Return the training settings for the trainer's `evaluate`, with the seed of this round."""
         return replace(self.training, evaluation_seed=self.seeds.evaluation(round_.j, round_.number))
 
-    def statistics_in(self, tensors: Tensors) -> list[int]:
-        """Return the positions of the running statistics among the tensors of an update."""
+    def statistics_in(self, names: Sequence[str]) -> list[int]:
+        """Return the positions of the running statistics among the names of the model's tensors."""
         model = self.task.model
-        return list(self.task.server.statistics or statistics_of(model.kind, model.architecture, tensors.names))
+        return list(self.task.server.statistics or statistics_of(model.kind, model.architecture, names))
 
     def outage_ended(self) -> float:
         """Return when the ledger's last outage ended, by `time.monotonic`."""

@@ -7,7 +7,6 @@ from dataclasses import replace
 from fabric_fl.aggregation import AggregationResult, RoundInputs
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.tasks.running_statistics import statistics_of
 from fl_chaincode.records import Lengths, Round
 from fl_chaincode.specification import GUARD_RULE, GuardSpec
 
@@ -31,8 +30,7 @@ class LengthCheck:
             return replace(inputs, guard=task.guard, lengths=context.models.record(round_.j - 1).lengths)
         if not self._is_advisory:
             return inputs
-        names = context.models.layout(round_.j - 1).names
-        statistics = task.server.statistics or statistics_of(task.model.kind, task.model.architecture, names)
+        statistics = context.statistics_in(context.models.layout(round_.j - 1).names)
         earlier = [j for j in self._found if j < round_.j]
         before = self._found[max(earlier)] if earlier else None
         guard = GuardSpec(GUARD_RULE, first=(0, 0), statistics=tuple(statistics))

@@ -486,7 +486,8 @@ class MaskedRole:
         """Train, and return the update with 16 bits. Notify the user of what was drowned or clipped."""
         shifts = shared_shifts(self._committed_changes(round_.j - 1), weighting.f, weighting.bound)
         trained = self._result(round_)
-        update = NarrowUpdate.of(header, weighting, trained.delta, shifts, self._context.statistics_in(trained.delta))
+        statistics = self._context.statistics_in(trained.delta.names)
+        update = NarrowUpdate.of(header, weighting, trained.delta, shifts, statistics)
         self._rounding.check(round_.number, update.errors)
         if update.clipped:
             most = max(update.clipped, key=update.clipped.__getitem__).partition(":")[2]

@@ -15,6 +15,7 @@ from typing import Protocol
 
 from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
+from fabric_fl.aggregation.millionths import COMPARED_MODEL
 from fabric_fl.aggregation.narrowing import quantised_values
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
@@ -388,7 +389,7 @@ class TrainerRole:
             bound=quantisation.bound,
             rule=self._context.task.aggregation.to_json(),
             bits=self._context.task.bits_for(round_.j),
-            statistics=self._context.statistics_in(result.delta) if self._context.task.bits else (),
+            statistics=self._context.statistics_in(result.delta.names) if self._context.task.bits else (),
             on_rounded=partial(self._rounding.check, round_.number),
         )
         if self._scaffold is not None:
@@ -430,6 +431,7 @@ class TrainerRole:
         uses the same seed.
         """
         context = self._context
+        context.unmasked = None
         model = context.models.read(j - 1)
         self._check_trainer_once(model)
         if self._selection is not None:
@@ -447,6 +449,8 @@ class TrainerRole:
         organisation = getattr(context.trainer, "own_code_of", None)
         if organisation and CLIPPED_UPDATE not in waived(context.options.accept):
             require_representable(context.task, j, model, result.delta, f"`fit` of {organisation}", self._holdout_loss)
+        if j == COMPARED_MODEL and context.task.masking is not None:
+            context.unmasked = result.delta
         context.done("trained", number)
         return result
 

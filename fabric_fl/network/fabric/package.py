@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fabric_fl.network.errors import NetworkError, UpgradeError
-from fl_chaincode import release
+from fl_chaincode.release import VERSION as RELEASED_VERSION
 from fl_chaincode.release import rules_digest, version_in, version_of
 
 VERSION = "1.0"
@@ -41,9 +41,9 @@ class Package:
     def read(cls, path: Path) -> Package:
         """Read a package file that `package` has built."""
         content = path.read_bytes()
-        described = json.loads(_file_in(_file_in(content, "code.tar.gz"), "chaincode.json"))
+        settings = json.loads(_file_in(_file_in(content, "code.tar.gz"), "chaincode.json"))
         version = version_in(json.loads(_file_in(content, "metadata.json"))["label"])
-        return cls(described["name"], content, version, described.get("source", ""))
+        return cls(settings["name"], content, version, settings.get("source", ""))
 
     @property
     def label(self) -> str:
@@ -66,9 +66,9 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
         connection: Contents of a `connection.json` to include, for peers that have Fabric's standard builder instead of
             fabric-fl's. The package then holds a server address and a TLS key, so only one organisation may use it.
     """
-    described = {"name": name} | ({"source": source} if source else {})
+    settings = {"name": name} | ({"source": source} if source else {})
     code = _reproducible_tar_gz(
-        {"chaincode.json": _sorted_json_bytes(described)}
+        {"chaincode.json": _sorted_json_bytes(settings)}
         | ({"connection.json": _sorted_json_bytes(connection)} if connection else {})
     )
     version = version_of(source) if source else VERSION
@@ -122,13 +122,13 @@ def _reproducible_tar_gz(files: Mapping[str, bytes]) -> bytes:
 
 def release_of(version: str) -> tuple[int, ...]:
     """Return the release in the version of a chaincode definition; () up to 0.3.0, which named none."""
-    match = release.VERSION.fullmatch(version)
+    match = RELEASED_VERSION.fullmatch(version)
     return tuple(map(int, match["release"].split("."))) if match else ()
 
 
 def described(version: str) -> str:
     """Return the version of a chaincode definition as people read it, such as "0.5.0 (15550f94)"."""
-    match = release.VERSION.fullmatch(version)
+    match = RELEASED_VERSION.fullmatch(version)
     if match is None:
         return "0.3.0 or earlier" if version == VERSION else version
     return f"{match['release']} ({match['digest'][:8]})"

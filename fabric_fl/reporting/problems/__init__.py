@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.problems.columns import column_order
+from fabric_fl.reporting.problems.different_data import different_data
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.examples import many_examples
 from fabric_fl.reporting.problems.measurements import divergence, from_scores, misfit
@@ -30,11 +31,15 @@ _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     misfit,
     divergence,
 )
+_CAUSES = ("overlong", "column-order", "harmful", "misfit")
+"""Each of these explains why members prefer their own updates, and says more than that their data seem to differ."""
 
 
 def task_problems(evidence: Evidence) -> tuple[TaskProblem, ...]:
     """Return the problems that a task's records show. If several have the same command, only the last one keeps it."""
     problems = [problem for find in _FINDERS for problem in find(evidence)]
+    if not any(problem.kind in _CAUSES for problem in problems):
+        problems += different_data(evidence)
     last = {problem.command: problem for problem in problems}
     return tuple(problem if last[problem.command] is problem else problem.without_command() for problem in problems)
 

@@ -8,14 +8,16 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
-from fabric_fl.aggregation.millionths import metric_values
+from fabric_fl.aggregation.millionths import COMPARED_MODEL, metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.history import Figures, round_metrics, stored_models
+from fabric_fl.reporting.series_names import next_name
 from fl_chaincode.records import Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
 
 _FEWEST_ROUNDS, _MOST_ROUNDS, _MOST_SCORES = 4, 20, 2000
 """Limits of the recent rounds. A round has a score for each pair of a validator and an update."""
+_FEWEST_HELD_OUT = 10
 
 
 class Evidence:
@@ -30,6 +32,7 @@ class Evidence:
         losses: The median of the validators' losses for each model that was measured, by the model's number.
         recent: The newest settled rounds, in order. Their number is limited, so that a long task costs no more.
         openings: The scores and metrics that validators revealed in these rounds.
+        compared: Those of the round in which validators compared their own updates with the others'.
         accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
         overlong_here: In a task without a guard, the overlong updates that a job has measured itself: their lengths in
             per cent of the usual one, by round and sender.
@@ -42,6 +45,7 @@ class Evidence:
         self.losses: dict[int, float] = {}
         self.recent: Sequence[Settlement] = ()
         self.openings: Sequence[Opening] = ()
+        self.compared: Sequence[Opening] = ()
         self.accounts: Sequence[Merit] = ()
         self.overlong_here: dict[int, Mapping[str, int]] = {}
         self._ledger = ledger
@@ -60,11 +64,15 @@ class Evidence:
         figures = {member: own for member, own in measured.items() if "loss" in own.metrics}
         return (settled.j, figures) if figures else None
 
+    def held_out(self, member: str, published: int | None) -> float:
+        """Return a validator's number of held-out records. Unless it is `published`, assume a fifth of its records."""
+        if published is not None:
+            return max(1, published)  # The contract accepts any number.
+        return max(_FEWEST_HELD_OUT, self.examples.get(member, 0) / 4)
+
     @cached_property
     def successor(self) -> str:
         """An unused ID for a task that continues this one. It is read from the ledger when it is first needed."""
-        from fabric_fl.reporting.series_names import next_name  # Most jobs never need it.
-
         return next_name(self._ledger, self.task.id)
 
     def read(self, models: Iterable[Model], settled: Sequence[Settlement], openings: Iterable[Opening]) -> None:
@@ -102,12 +110,16 @@ class Evidence:
     def _add_settlements(self, settled: Sequence[Settlement], openings: Iterable[Opening] | None) -> None:
         task, ledger = self.task, self._ledger
         recent = sorted((*self.recent, *settled), key=lambda each: each.round)[-self._window :]
+        compared = [each for each in settled if each.j == COMPARED_MODEL]
         if openings is None:
-            scored = [each.round for each in settled[-self._window :] if each.scorers]
-            openings = [each for at in scored for each in ledger.records(Opening, {"task": task.id, "round": at})]
+            scored = sorted({each.round for each in (*compared, *settled[-self._window :]) if each.scorers})
+            openings = (each for at in scored for each in ledger.records(Opening, {"task": task.id, "round": at}))
+        openings = list(openings)
         if task.scoring.by_merit and recent[0].j > 1:
             self.accounts = tuple(ledger.records(Merit, {"task": task.id}))
         self.recent = recent
+        if compared:
+            self.compared = [opening for opening in openings if opening.round == compared[0].round]
         self.openings = [opening for opening in (*self.openings, *openings) if opening.round >= recent[0].round]
         self.losses |= {each.j: metric_values(each.metrics)["loss"] for each in settled if "loss" in each.metrics}
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from statistics import NormalDist, median_high
 
 from fabric_fl._command_text import command_line
@@ -27,8 +27,9 @@ _CLASSIFIER_SPREAD, _OTHER_SPREAD = 0.7, 1.5
 """The least standard deviation of a single record's loss that is assumed, as a multiple of the mean loss."""
 _ONE_RECORD = 10
 """About the most that one record, which a classifier gets wrong with confidence, adds to the total loss."""
-_FEWEST_HELD_OUT = 10
 _TINY = 1e-30
+
+USUAL_CAUSES = "columns in another order, other scales or units, and labels that are wrong or numbered differently"
 
 
 def misfit(evidence: Evidence) -> Iterator[TaskProblem]:
@@ -46,13 +47,10 @@ def misfit(evidence: Evidence) -> Iterator[TaskProblem]:
         return
     for count in range((len(ranked) - 1) // 2, 0, -1):
         others = {member: figures[member] for member in ranked[count:]}
-        if named := [member for member in ranked[:count] if _is_far_worse(evidence, member, figures[member], others)]:
-            for member in named:
+        if all(_is_far_worse(evidence, member, figures[member], others) for member in ranked[:count]):
+            for member in ranked[:count]:
                 finding = f"Model {number} is far worse on the held-out records of " + called(member)
-                advice = (
-                    "The usual causes are columns in another order, other scales or units, and labels that are wrong "
-                    "or numbered differently. Unusual data, or a few outliers, can look the same."
-                )
+                advice = f"The usual causes are {USUAL_CAUSES}. Unusual data, or a few outliers, can look the same."
                 comparison = _comparison(figures[member], others)
                 yield _with_step_back(evidence, TaskProblem("misfit", (member,), finding + comparison, advice))
             return
@@ -64,7 +62,7 @@ def _is_far_worse(evidence: Evidence, member: str, own: Figures, others: Mapping
     is_classifier = "accuracy" in own.metrics
     if loss < (_CLASSIFIER_FACTOR if is_classifier else _OTHER_FACTOR) * max(losses):
         return False
-    usual, count = median_high(losses), _held_out(evidence, member, own)
+    usual, count = median_high(losses), evidence.held_out(member, own.examples)
     # The better a model is, the more of its loss comes from a few records. A classifier's loss has a natural unit.
     if is_classifier:
         if count * (loss - usual) <= _ONE_RECORD:
@@ -73,16 +71,9 @@ def _is_far_worse(evidence: Evidence, member: str, own: Figures, others: Mapping
     else:
         first = evidence.losses[min(evidence.losses)]
         spread = _OTHER_SPREAD * math.sqrt(max(1, 2 * first / (loss + usual)))
-    theirs = sum(_held_out(evidence, other, figures) for other, figures in others.items())
+    theirs = sum(evidence.held_out(other, figures.examples) for other, figures in others.items())
     error = spread * math.sqrt(1 / count + 1 / theirs)
     return math.log(loss / usual) > NormalDist().inv_cdf(1 - _BY_CHANCE / (len(others) + 1)) * error
-
-
-def _held_out(evidence: Evidence, member: str, figures: Figures) -> float:
-    """Return a validator's number of held-out records. If that is not published, assume that it holds out a fifth."""
-    if figures.examples is not None:
-        return max(1, figures.examples)  # The contract accepts any number.
-    return max(_FEWEST_HELD_OUT, evidence.examples.get(member, 0) / 4)
 
 
 def _comparison(own: Figures, others: Mapping[str, Figures]) -> str:
@@ -129,12 +120,17 @@ def divergence(evidence: Evidence) -> Iterator[TaskProblem]:
     yield problem.with_command("To go back to the best model once that is corrected", _next_command(evidence))
 
 
+def how_to_correct(members: Sequence[str]) -> str:
+    """Return the sentence that says what these members can do about a mistake in their data."""
+    return all_of(members) + " can check the data and, while the task runs, restart the job with a correction."
+
+
 def _with_step_back(evidence: Evidence, problem: TaskProblem) -> TaskProblem:
     """Add to a problem how to correct its members' data, and the command that continues from the best model."""
     from fabric_fl.aggregation.rule_table import robust_rule  # It loads numpy, for which `task show` should not wait.
 
     task, members = evidence.task, problem.members
-    correct = all_of(members) + " can check the data and, while the task runs, restart the job with a correction."
+    correct = how_to_correct(members)
     if task.masking is not None:
         # Two sums from the same model, with and without a member, differ by just its update.
         step = " Keep the same members, because continuing without one can expose its masked update. To go back to "

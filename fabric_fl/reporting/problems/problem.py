@@ -9,7 +9,15 @@ from typing import Any, Literal, get_args
 from fabric_fl.ledger.display_names import joined, named
 
 Kind = Literal[
-    "left-out", "overlong", "many-examples", "column-order", "harmful", "misfit", "diverges", "scores-missing"
+    "left-out",
+    "overlong",
+    "many-examples",
+    "column-order",
+    "harmful",
+    "misfit",
+    "data-differ",
+    "diverges",
+    "scores-missing",
 ]
 KINDS: tuple[Kind, ...] = get_args(Kind)
 
@@ -19,8 +27,8 @@ class TaskProblem:
     """Something that has gone wrong in a task. It prints as what was measured, followed by the next step.
 
     Attributes:
-        kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `diverges` or
-            `scores-missing`.
+        kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`
+            or `scores-missing`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

@@ -5,8 +5,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bench.problems.__main__ import EQUAL, TABLES, on_divided_table
 from bench.problems.simulation import Measured, Run, problems_by_round
+from bench.problems.tables import EQUAL, TABLES, on_divided_table
 from fabric_fl.aggregation.millionths import encode_metrics
 
 
@@ -32,6 +32,7 @@ def named(problems, kind="misfit"):
         ([1, 1, 3], 20, [3]),
         ([1, 1, 1.9], 20_000, []),  # It is certain, but not far worse.
         ([1, 1.8, 3], 200, []),  # It is not alone.
+        ([1, 1, 1, 1.8, 3], 200, []),
         ([1, 1, 1, 3, 3.2], 200, [4, 5]),
         ([1, 1, 3, 3], 200, []),  # Neither half is a minority.
         ([1, 9], 200, []),
@@ -67,6 +68,47 @@ def test_among_more_members_chance_explains_a_higher_loss():
     """The limit is 2.97 * 1.5 * √(1/20 + 1/180) = 1.05. With the quantile for three members, it would be 0.91."""
     assert named(problems_after([1] * 9 + [2.8], held_out=20)) == []  # ln 2.8 = 1.03
     assert named(problems_after([1] * 9 + [2.9], held_out=20)) == [10]
+
+
+ACCURACY = {"accuracy": 0.5}
+
+
+def after_comparison(advantages, third=(1, 1, 1), held_out=100, more=ACCURACY):
+    """Return the problems after a third model with these losses, for which the members measured these advantages."""
+    scores = np.full((3, 2, 3), 1000)
+    metrics = [[encode_metrics({"loss": loss} | more) for loss in losses] for losses in ((1, 1, 1), (1, 1, 1), third)]
+    measured = [Measured(metrics[0], scores), Measured(metrics[1], scores), Measured(metrics[2], scores, advantages)]
+    return list(problems_by_round(Run([4 * held_out] * 3, [held_out] * 3, measured), is_masked=False))[-1]
+
+
+@pytest.mark.parametrize(
+    ("advantages", "third", "held_out", "members"),
+    [
+        ([-2, -2, 8], (1, 1, 1), 100, [3]),
+        ([-2, -2, 6], (1, 1, 1), 10_000, []),  # It is certain, but small.
+        ([-2, -2, 8], (1, 1, 1), 25, []),
+        ([-2, -2, 15], (1, 1, 1), 25, [3]),
+        ([20, 22, 24], (1, 1, 1), 100, []),  # It has no lead.
+        ([12, 12, 12], (1, 1, 1.29), 10_000, []),  # 10 * 0.3 * ln 1.29 = 0.76
+        ([12, 12, 14], (1, 1, 1.29), 100, [3]),  # Its update has spoilt the others' comparisons.
+        ([-2, -2, 30], (1.1, 1.1, 1.1), 100, []),  # Some update has harmed the model.
+        ([-2, -2, 30], (1, 1, 0.7), 100, []),  # Its records are easier.
+        ([None, -2, 30], (1, 1, 1), 100, []),
+        ([-2, -2, 30], (1, 1, 3), 100, []),  # Its misfit is reported instead.
+    ],
+)
+def test_the_member_that_differs_most_is_named_if_it_has_a_clear_advantage(advantages, third, held_out, members):
+    assert named(after_comparison(advantages, third, held_out), "data-differ") == members
+
+
+def test_a_regression_needs_a_larger_advantage():
+    assert [named(after_comparison([0, 0, own], more={}), "data-differ") for own in (10, 12)] == [[], [3]]
+
+
+def test_an_advantage_is_shown_as_the_share_of_the_loss_that_it_saves():
+    [problem] = after_comparison([0, 0, 69])  # ln 2 = 0.69
+
+    assert "its own update gave a 50% lower loss" in problem.finding
 
 
 def test_a_member_that_has_corrected_its_data_is_no_longer_named():
@@ -108,7 +150,7 @@ def test_no_figures_that_validators_publish_can_stop_the_others_jobs(metrics, co
 
 def test_the_benchmark_finds_recoded_labels_in_a_real_table_and_names_no_honest_member():
     [table] = [table for table in TABLES if table.name == "HI"]
-    trials = list(on_divided_table(table, members=3, size=500, tasks=2))
+    trials = on_divided_table(table, members=3, size=500, tasks=2)
 
     assert [trial.has_notice for trial in trials if trial.case == "labels recoded"] == [True] * 4
     assert [trial.has_notice for trial in trials if trial.case == EQUAL] == [False] * 4

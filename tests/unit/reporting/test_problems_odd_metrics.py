@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bench.problems.simulation import Measured, Run, problems_by_round
-from fabric_fl.aggregation.millionths import CAP, COLUMN_ORDER, COLUMN_SET
+from fabric_fl.aggregation.millionths import CAP, COLUMN_ORDER, COLUMN_SET, OWN_ADVANTAGE
 from fl_chaincode.training.metric_digits import SUFFIX
 
 MEMBERS = 4
@@ -17,7 +17,7 @@ def each_member(values):
     return st.lists(values, min_size=MEMBERS, max_size=MEMBERS)
 
 
-METRICS = st.fixed_dictionaries({}, optional=dict.fromkeys(NAMES, NUMBERS))
+METRICS = st.fixed_dictionaries({}, optional=dict.fromkeys([*NAMES, OWN_ADVANTAGE], NUMBERS))
 SCORES = each_member(st.tuples(each_member(NUMBERS), each_member(NUMBERS))).map(np.array)
 ROUNDS = st.lists(st.builds(Measured, each_member(METRICS), SCORES), min_size=1, max_size=4)
 

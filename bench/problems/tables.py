@@ -1,0 +1,145 @@
+"""Simulate tasks with and without a mistake, and tabulate how many of them had a notice."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import Executor
+from itertools import product
+from pathlib import Path
+from statistics import fmean
+from typing import NamedTuple
+
+import numpy as np
+
+from bench import sites
+from bench.pay import public_tables
+from bench.pay.data import Dataset, Examples, skewed_equally
+from bench.pay.public_tables import Table
+from bench.problems.simulation import MISTAKES, Run, problems_by_round, train
+from bench.report_page import markdown_table
+
+SEED = 141_421  # The limits were chosen with other seeds.
+MEMBERS, SIZES = (3, 5, 10), (500, 100)
+TABLES = (
+    *public_tables.TABLES,
+    Table("modeldata", "credit_data", "Status", "Marital"),
+    Table("openintro", "email", "spam", "number", dropped=("time",)),
+    Table("Ecdat", "Computers", "price", "premium", is_regression=True, is_logged=True),
+    Table("AER", "CPS1988", "wage", "region", is_regression=True, is_logged=True),
+)
+TASKS = 8
+"""The number of tasks for each data set, number of members, size and case."""
+REAL_TASKS = 20
+FAULTY = "Org01MSP"
+KNOWN_IN_ROUND_4, HONEST_ROUNDS = 3, 12
+"""A round's metrics are published with the next round's model."""
+EQUAL, LOSS_ONLY = "equal data", "equal data, classifiers without `accuracy`"
+SIZED, SKEWED = "equal data, but down to an eighth of the records", "skewed labels"
+
+
+class Trial(NamedTuple):
+    """One simulated task, and whether it had a notice: about the faulty member if there is one, and else about any.
+
+    Attributes:
+        names_another: Whether a notice names a member other than the first, which is the one that makes any mistake.
+    """
+
+    case: str
+    data: str
+    members: int
+    size: int
+    is_masked: bool
+    has_notice: bool
+    names_another: bool
+
+
+def section(processes: Executor, heart: Path | None) -> Iterator[str]:
+    """Run all simulations in parallel, and yield the text of the tables."""
+    divided = [processes.submit(on_divided_table, *cell) for cell in product(TABLES, MEMBERS, SIZES)]
+    real = [processes.submit(at_real_sites, name, heart) for name in sites.names(heart)]
+    yield "\n\n".join(tables(*([trial for job in jobs for trial in job.result()] for jobs in (divided, real))))
+
+
+def on_divided_table(table: Table, members: int, size: int, tasks: int = TASKS) -> list[Trial]:
+    """Return the trials of all cases in which each member gets up to `size` random records of a public table."""
+    data = public_tables.load(table)[0]
+    random = np.random.default_rng([SEED, TABLES.index(table), members, size])
+    trials: list[Trial] = []
+    for case in (*MISTAKES, EQUAL, SIZED, SKEWED):
+        divisions = [_divide(data, case, members, size, random) for _ in range(tasks)]
+        for run in train(data, divisions, KNOWN_IN_ROUND_4 if case in MISTAKES else HONEST_ROUNDS, random):
+            trials += _trials(run, case, table.name, size)
+            if case == EQUAL and not table.is_regression:
+                trials += _trials(_without_accuracy(run), LOSS_ONLY, table.name, size)
+    return trials
+
+
+def at_real_sites(name: str, heart: Path | None) -> list[Trial]:
+    """Return the trials of honest hospitals, which differ in the first weights and in the records that are held out."""
+    parts, random = list(sites.sites(name, heart).values()), np.random.default_rng(SEED)
+    data = Dataset("binary", *parts[0], parts[0].y)  # Only its kind and its shapes are used.
+    divisions = [[part.take(random.permutation(len(part.y))) for part in parts] for _ in range(REAL_TASKS)]
+    runs = train(data, divisions, HONEST_ROUNDS, random)
+    return [trial for run in runs for trial in _trials(run, "real sites", name, 0)]
+
+
+def _divide(data: Dataset, case: str, members: int, size: int, random: np.random.Generator) -> list[Examples]:
+    """Return each member's records. The first member makes the mistake, if the case is one."""
+    chosen = random.permutation(len(data.y))[: members * size]
+    places: Sequence[Sequence[int] | np.ndarray] = np.array_split(np.arange(len(chosen)), members)
+    if case == SIZED:
+        places = [
+            each[: round(len(each) / less)] for each, less in zip(places, np.geomspace(1, 8, members), strict=True)
+        ]
+    if case == SKEWED:
+        classes = data.classes[chosen]
+        if data.kind == "regression":  # Its classes are the target's quintiles.
+            classes = classes.argsort().argsort() * 5 // len(classes)
+        places = skewed_equally(classes, members, random)
+    parts = [Examples(data.x, data.y).take(chosen[random.permutation(each)]) for each in places]
+    return [MISTAKES[case](parts[0], random), *parts[1:]] if case in MISTAKES else parts
+
+
+def _without_accuracy(run: Run) -> Run:
+    rounds = [each._replace(metrics=[{"loss": own["loss"]} for own in each.metrics]) for each in run.rounds]
+    return run._replace(rounds=rounds)
+
+
+def _trials(run: Run, case: str, data: str, size: int) -> Iterator[Trial]:
+    for is_masked in (False, True):
+        problems = [problem for each in problems_by_round(run, is_masked=is_masked) for problem in each]
+        has_notice = any(case not in MISTAKES or FAULTY in problem.members for problem in problems)
+        names_another = any(member != FAULTY for problem in problems for member in problem.members)
+        yield Trial(case, data, len(run.examples), size, is_masked, has_notice, names_another)
+
+
+def tables(divided: Sequence[Trial], real: Sequence[Trial]) -> Iterator[str]:
+    """Yield tables in Markdown with the share of tasks that had a notice, as "plain / masked"."""
+    by_members = [f"{members} members" for members in MEMBERS]
+    for heading, cases in (("one member's mistake", MISTAKES), ("all honest", (EQUAL, LOSS_ONLY, SIZED, SKEWED))):
+        rows = [
+            [case, str(size), *(_shares(divided, case=case, size=size, members=members) for members in MEMBERS)]
+            for size, case in product(SIZES, cases)
+        ]
+        yield markdown_table([heading, "records each", *by_members], rows)
+    shown = (*MISTAKES, EQUAL)
+    rows = [
+        [table.name + " (regression)" * table.is_regression]
+        + [_shares(divided, case=case, size=SIZES[0], data=table.name) for case in shown]
+        for table in TABLES
+    ]
+    rows.append(["**all**", *(_shares(divided, case=case, size=SIZES[0]) for case in shown)])
+    others = (_shares(divided, "names_another", case=case, size=SIZES[0]) for case in MISTAKES)
+    rows.append(["an honest member is named", *others, ""])
+    yield markdown_table([f"by table, {SIZES[0]} records each", *MISTAKES, f"honest, {EQUAL}"], rows)
+    hospitals = {trial.data: trial.members for trial in real}
+    rows = [[name, str(members), _shares(real, data=name)] for name, members in hospitals.items()]
+    yield markdown_table(["honest, real hospitals", "members", "with a notice"], rows)
+
+
+def _shares(trials: Iterable[Trial], counted: str = "has_notice", **wanted: object) -> str:
+    chosen = [trial for trial in trials if wanted.items() <= trial._asdict().items()]
+    shares = (
+        fmean(getattr(trial, counted) for trial in chosen if trial.is_masked is masked) for masked in (False, True)
+    )
+    return " / ".join(f"{share:.0%}" for share in shares)

@@ -1,0 +1,74 @@
+"""Compare a member's own update with the others' on its held-out records, to notice data that differ from theirs.
+
+A member's loss alone is a weak sign of wrong labels or columns, because some records are always harder than others. Two
+losses on the same records share that chance. If all members' data are alike, the others' mean update is at least as
+good there as the member's own, since more records went into it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+
+import numpy as np
+
+from fabric_fl.aggregation import ModelBlob, RoundInputs, Tensors
+from fabric_fl.scoring.updates import Float32, Held, Row
+
+
+def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callable[[Float32], float]) -> int | None:
+    """Return by how much a member's own update lowers its held-out loss more than the others' mean update does.
+
+    The longer update is first shortened to the other's length, because more records or a higher learning rate make an
+    update longer without changing the data.
+
+    Args:
+        weights: The flat weights from which the round began.
+        own: The member's update, as the initial minus the final weights.
+        others: The mean of the other members' updates.
+        loss: Returns the held-out loss of flat weights.
+
+    Returns:
+        100 times the logarithm of the two losses' ratio; None if an update is zero, or a loss is not positive.
+    """
+    lengths = [math.sqrt(np.einsum("i,i", update, update, dtype=np.float64)) for update in (own, others)]
+    if not all(0 < length < math.inf for length in lengths):
+        return None
+    mine = loss(weights - own * np.float32(min(lengths) / lengths[0]))
+    theirs = loss(weights - others * np.float32(min(lengths) / lengths[1]))
+    if not (0 < mine < math.inf and 0 < theirs < math.inf):
+        return None
+    return round(100 * (math.log(theirs) - math.log(mine)))
+
+
+def advantage_in_round(
+    inputs: RoundInputs,
+    rows: Sequence[Row],
+    base: ModelBlob,
+    member: str,
+    unmasked: Tensors | None,
+    loss: Callable[[ModelBlob], float],
+) -> int | None:
+    """Return `own_advantage` for a round; None also if the round lacks the member's update, or has no other.
+
+    Args:
+        inputs: The inputs of the round's aggregation.
+        rows: The included updates, or their masking groups.
+        base: The model from which the round began.
+        member: The MSP ID of the member that measures.
+        unmasked: In a masked round, that member's update before masking; None if the job no longer has it.
+        loss: Returns a model's held-out loss.
+    """
+    examples = {update.participant: update.num_examples for row in rows for update in row}
+    if member not in examples or len(examples) < 2 or (inputs.groups and unmasked is None):
+        return None
+    updates = Held().updates(rows, base.layout.size, inputs.bound if inputs.groups else None, base.layout)
+    unit, theirs = 2.0**-inputs.f, sum(examples.values()) - examples[member]
+    if unmasked is None:
+        own = updates.combined(np.array([unit * (row[0].participant == member) for row in rows]))
+    else:
+        own = unmasked.flat().astype(np.float32, copy=False)
+    others = updates.combined(np.array([unit * sum(each.num_examples for each in row) / theirs for row in rows]))
+    others -= own * np.float32(examples[member] / theirs)
+    weights = base.tensors.flat().astype(np.float32, copy=False)
+    return own_advantage(weights, own, others, lambda flat: loss(ModelBlob(base.layout.split(flat))))

@@ -8,7 +8,7 @@ from fl_chaincode.records import Task
 
 DRAWN = 7
 """How many validators are drawn by lot if the task file names none."""
-_MANY = 9
+MANY = 10
 """With more validators there is a warning: each of them reads every update."""
 
 
@@ -31,7 +31,7 @@ def quorum_risk(quorum: int, count: int, what: str = "model") -> str:
 def traffic_warning(task: Task, *, in_form: bool = False) -> str:
     """Return a warning about the network traffic of a task with many validators; "" if it has few."""
     count = len(task.validators)
-    if count <= _MANY:
+    if count <= MANY:
         return ""
     remedy = f"{DRAWN} validators are usually enough" if in_form else f"a task file without `validators` has {DRAWN}"
     return (

@@ -16,7 +16,7 @@ from fabric_fl.aggregation.sizes import round_bytes, update_bytes
 from fabric_fl.ledger.group_plans import absences_survived, fewest_updates
 from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.reporting.masking_notice import unrounded_metric_warning
-from fabric_fl.reporting.validators import format_bytes, traffic_warning
+from fabric_fl.reporting.validators import MANY, format_bytes, traffic_warning
 from fabric_fl.tasks.training_checks import can_narrow
 from fl_chaincode.records import Task
 from fl_chaincode.specification import narrow_bits
@@ -73,28 +73,59 @@ def absence_notice(task: Task, *, in_form: bool = False) -> str:
 
 
 def large_model_notice(task: Task, *, in_form: bool = False) -> str:
-    """Return the memory, traffic and disk that a round needs, and how `bits` would lower them; "" for a small model."""
+    """Return the memory, traffic and disk that a round needs, and the quickest settings; "" for a small model."""
     size = task.model.size
     if size < _LARGE_MODEL_BYTES:
         return ""
     update, stored = update_bytes(size, task.bits), round_bytes(size, task.bits, task.k, task.server.step)
     kept = min(task.horizon_rounds, task.rounds)
-    # A member that trains and validates needs no transfer of its own update.
-    own = int(set(task.trainers) <= set(task.validators))
-    fetched = task.k - int(task.k == len(task.trainers) and set(task.validators) <= set(task.trainers))
+    served, fetched = _updates_moved(task)
     notice = (
         f"The model of {task.id} has {format_bytes(size)}. A trainer needs up to "
         f"{format_bytes(_TRAINER_MEMORY * size)} of memory in addition to its model and its training. In each round, "
-        f"up to {format_bytes((len(task.validators) - own) * update)} are fetched from a trainer's store, and a "
+        f"up to {format_bytes(served * update)} are fetched from a trainer's store, and a "
         f"validator downloads up to {format_bytes(fetched * update)} and stores {format_bytes(stored)}, which makes "
         f"{format_bytes(kept * stored)} within the horizon (`horizon_rounds` is {task.horizon_rounds})."
     )
-    if task.bits is not None or task.adds_up or not can_narrow(task.model.kind):
-        return notice
-    bits = narrow_bits(is_masked=task.masking is not None)
-    narrow = format_bytes(update_bytes(size, bits))
-    setting = f"a task file with `bits: {bits}`" if in_form else f"`bits` set to {bits}"
-    return f"{notice} With {setting}, an update would have {narrow} instead of {format_bytes(size)}."
+    return notice if task.adds_up else notice + _quickest_settings(task, in_form=in_form)
+
+
+def _quickest_settings(task: Task, *, in_form: bool) -> str:
+    """Return sentences that name the settings with which a round's transfers take least time; "" if it has them."""
+    quick, settings = task, []
+    if task.bits is None and can_narrow(task.model.kind):
+        quick = replace(quick, bits=narrow_bits(is_masked=task.masking is not None))
+        settings.append(f"`bits` set to {quick.bits}")
+    everybody = replace(quick, validators=task.trainers)
+    if len(task.trainers) <= MANY and _busiest_line(everybody) < _busiest_line(quick):
+        quick = everybody
+        settings.append(f"all {in_words(len(task.trainers))} trainers as `validators`")
+    advice = ""
+    if settings:
+        advice = (
+            f" With {' and '.join(settings)}{' in a task file' * in_form}, a round would wait for "
+            f"{format_bytes(_busiest_line(quick))} on one line instead of {format_bytes(_busiest_line(task))}, if "
+            "lines are equally fast in both directions."
+        )
+    if task.k > MANY and task.masking is None:
+        advice += " A validator downloads every update, so fewer trainers in each round (`k`) shorten a round, too."
+    return advice
+
+
+def _busiest_line(task: Task) -> int:
+    """Return the bytes that a round moves one after the other, if every member serves its own store.
+
+    The updates travel first. A trainer that does not validate then downloads the model, which always has 32 bits.
+    """
+    updates = max(_updates_moved(task)) * update_bytes(task.model.size, task.bits)
+    return updates + task.model.size * (not set(task.trainers) <= set(task.validators))
+
+
+def _updates_moved(task: Task) -> tuple[int, int]:
+    """Return the most updates that a trainer's store serves in a round, and the most that a validator downloads."""
+    # A member that trains and validates needs no transfer of its own update.
+    served = len(task.validators) - int(set(task.trainers) <= set(task.validators))
+    return served, task.k - int(task.k == len(task.trainers) and set(task.validators) <= set(task.trainers))
 
 
 def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:

@@ -177,13 +177,44 @@ def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
         "The model of tune has 320 MB. A trainer needs up to 960 MB of memory in addition to its model and its "
         "training. In each round, up to 640 MB are fetched from a trainer's store, and a validator downloads up to "
         "640 MB and stores 1.92 GB, which makes 9.6 GB within the horizon (`horizon_rounds` is 5). With `bits` set to "
-        "8, an update would have 81.2 MB instead of 320 MB."
+        "8, a round would wait for 162 MB on one line instead of 640 MB, if lines are equally fast in both directions."
     )
     narrow = large_model_notice(replace(large, bits=8, validators=("Org9MSP",)))
     assert (
         "81.2 MB are fetched from a trainer's store, and a validator downloads up to 244 MB and stores 1.2 GB" in narrow
     )
     assert "`bits`" not in narrow
+
+
+@pytest.mark.parametrize(
+    ("count", "changes", "advice"),
+    [
+        (
+            10,
+            {},
+            "8 and all ten trainers as `validators`, a round would wait for 731 MB on one line instead of 3.2 GB",
+        ),
+        (
+            10,
+            {"bits": 8},
+            "With all ten trainers as `validators`, a round would wait for 731 MB on one line instead of 1.05 GB",
+        ),
+        (10, {"bits": 8, "k": 2}, "would wait for 731 MB on one line instead of 889 MB"),
+        (20, {}, "With `bits` set to 8, a round would wait for 1.86 GB on one line instead of 6.4 GB"),
+        (20, {"bits": 8}, "fewer trainers in each round (`k`)"),
+    ],
+)
+def test_the_creator_of_a_large_model_learns_the_quickest_settings_for_its_members(network, count, changes, advice):
+    """An update with 8 bits has 81.25 MB. Seven members validate, so the others also download the model of 320 MB."""
+    task, members = network["North"].create_task("tune", MODEL), tuple(f"Org{number}MSP" for number in range(count))
+    fields = {
+        "model": replace(task.model, size=320 * 10**6),
+        "trainers": members,
+        "validators": members[:7],
+        "k": count,
+    }
+
+    assert advice in large_model_notice(replace(task, **fields | changes))
 
 
 @pytest.mark.parametrize(("fields", "horizon"), [({}, 5), ({"bits": 8}, 8), ({"server": {"step": "fedadam"}}, 3)])

@@ -10,6 +10,7 @@ import asyncio
 import functools
 import logging
 import random
+from bisect import bisect_left
 from collections.abc import Callable, Mapping, Sequence
 from typing import TypeAlias
 
@@ -23,6 +24,9 @@ from hlf.devnet.rpcerror import RpcError, error_detail
 _log = logging.getLogger(__name__)
 
 Response: TypeAlias = proposal_response_pb2.ProposalResponse
+
+_FEW_ENDORSERS = 10
+"""A larger set is not searched for unnecessary members, which is quadratic in its size. A majority has none."""
 
 
 class EndorserFailed(Exception):  # noqa: N818
@@ -202,16 +206,19 @@ class Endorsement:
     def _minimal_endorser_set(self, namespaces: tuple[str, ...]) -> tuple[str, ...]:
         """Return a minimal set of organisations that satisfies the endorsement policies, or () if there is none.
 
-        An extra endorsement never breaks a policy, so this starts with all organisations that have not failed, and
-        drops each one that is not needed. They are considered in random order, as in Fabric, except that it prefers to
-        keep those that were already asked to endorse, and then the gateway's own organisation.
+        The organisations that have not failed are taken in random order, as in Fabric, except that those that were
+        already asked to endorse come first, and then the gateway's own. An extra endorsement never breaks a policy, so
+        a binary search finds how many are needed. Of a few, each that the others make unnecessary is then dropped.
         """
         satisfied = self._policy(namespaces)
-        chosen = tuple(each for each in self._endorsers if each not in self._failed)
-        if not satisfied(chosen):
+        available = [each for each in self._endorsers if each not in self._failed]
+        random.shuffle(available)
+        available.sort(key=lambda each: (each not in self._calls, each != self._local))
+        count = bisect_left(range(len(available) + 1), True, key=lambda count: satisfied(tuple(available[:count])))
+        if count > len(available):
             return ()
-        candidates = random.sample(chosen, len(chosen))
-        for msp_id in sorted(candidates, key=lambda each: (each in self._calls, each == self._local)):
+        chosen = tuple(available[:count])
+        for msp_id in reversed(chosen) if count <= _FEW_ENDORSERS else ():
             without = tuple(each for each in chosen if each != msp_id)
             if satisfied(without):
                 chosen = without

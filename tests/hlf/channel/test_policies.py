@@ -179,6 +179,17 @@ def test_signatures_are_checked_and_each_identity_counted_once():
     assert signatures.valid_identities([wrong, signed(two)]) == [two.identity]
 
 
+@pytest.mark.parametrize("signers", [[], [*CLIENTS], [PEERS[0], ADMINS[0]], [PEERS[2], PEERS[1], ADMINS[0]], PEERS])
+def test_an_implicit_policy_counts_each_part_that_the_signers_satisfy(signers):
+    rules = ["OR('Org1MSP.peer')", "AND('Org1MSP.peer', 'Org1MSP.admin')", "AND('Org2MSP.peer', 'Org3MSP.peer')"]
+    parts = [*map(SignaturePolicy.parse, [*rules, "OutOf(0, 'Org3MSP.peer')"]), RejectPolicy()]
+    for own in (chosen for count in range(1, 6) for chosen in itertools.combinations(parts, count)):
+        count = sum(part.evaluate(signers, MSPS) for part in own)
+        for rule, needed in (("ANY", 1), ("ALL", len(own)), ("MAJORITY", len(own) // 2 + 1)):
+            policy = ImplicitMetaPolicy(implicit_meta(f"{rule} Endorsement").rule, "Endorsement", own)
+            assert policy.evaluate(signers, MSPS) == (count >= needed)
+
+
 def test_the_quick_test_of_organisations_agrees_with_the_evaluation_of_their_peers():
     rules = ("OR('Org1MSP.peer')", "AND('Org2MSP.member', 'Org3MSP.peer')", "OR('Org3MSP.admin', 'Org9MSP.peer')")
     parts = (*map(SignaturePolicy.parse, rules), SignaturePolicy.parse("OutOf(1, 'Org2MSP.peer', 'Org1MSP.peer')"))

@@ -113,6 +113,7 @@ class OrganisationContext:
         pacer: Keeps the jobs in step with another program; None if there is none.
         problems: Finds the problems of which its jobs notify the user.
         seeds: The seeds of its latest job in each task, by the task's ID.
+        joining: Held while a job joins a task. Each join reads the others, so simultaneous ones would conflict.
         has_left: Whether the last job ended because the organisation withdrew or was removed from the channel.
     """
 
@@ -138,6 +139,7 @@ class OrganisationContext:
     has_left: bool = False
     pacer: Pacer | None = None
     problems: ProblemWatches = field(default_factory=ProblemWatches)
+    joining: threading.Lock = field(default_factory=threading.Lock)
     seeds: dict[str, Seeds] = field(default_factory=dict)
 
     def __post_init__(self) -> None:

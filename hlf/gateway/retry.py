@@ -35,6 +35,7 @@ CONFLICTS = frozenset({"MVCC_READ_CONFLICT", "PHANTOM_READ_CONFLICT"})
 _POLICY_FAILURE = "ENDORSEMENT_POLICY_FAILURE"
 # A commit takes a second or two. After this long, an orderer may have lost the transaction, so it is resubmitted.
 RESUBMIT_AFTER_S = 5.0  # seconds
+_SLOWEST_RESUBMISSION = 4  # The wait doubles up to this multiple, because each copy adds to the load of busy peers.
 _UNAVAILABLE_CODES = frozenset({grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED})
 # gRPC's message when this process closed the connection. Any other cancellation comes from a peer that is stopping.
 _CLOSED_HERE = "Channel closed"
@@ -201,16 +202,17 @@ def submit_until_committed(transaction: Transaction, backoff: Backoff) -> Status
         CommitError: The transaction was committed as invalid.
     """
     submitted: SubmittedTransaction | None = None
+    wait_s = RESUBMIT_AFTER_S
     while True:
         try:
             submitted = submitted or transaction.submit()
-            status = submitted.status(timeout=RESUBMIT_AFTER_S)
+            status = submitted.status(timeout=wait_s)
         except (SubmitError, CommitStatusError) as error:
             if error.misconfigured or not (_is_unavailable(error) and backoff.wait()):
                 raise
             if error.grpc_code is grpc.StatusCode.DEADLINE_EXCEEDED:
                 # An orderer that died may have lost it. Of two copies with one id, only the first can be valid.
-                submitted = None
+                submitted, wait_s = None, min(2 * wait_s, _SLOWEST_RESUBMISSION * RESUBMIT_AFTER_S)
             continue
         if not status.successful:
             raise CommitError(status)

@@ -1,5 +1,6 @@
 """A `LocalNetwork` on the in-memory ledger, for tests of the Python calls that need no peers."""
 
+import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -48,7 +49,7 @@ def network_in_memory(
             spent=SpentFile(folder / msp_id / "spent.json", private),
             **options,
         )
-        me._share(worker, None, problems)
+        me._share(worker, None, problems, threading.Lock())
         resources.enter_context(me).register(name)
     for me in list(members.values())[: len(ids) // 2 + 1]:
         me.ledger.issue("tokens", ids[0], 100_000)

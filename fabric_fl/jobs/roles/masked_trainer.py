@@ -126,7 +126,8 @@ class MaskedRole:
         """Join the masked task on the ledger, with the public key, the weight, and `table`, the table's version."""
         ledger, task, approval = self._context.ledger, self._context.task, self._context.approval
         try:
-            ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
+            with self._context.organisation.joining:
+                ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
         except LedgerRefused as refused:
             if refused.code != "FL-ARGUMENT-COUNT":
                 raise

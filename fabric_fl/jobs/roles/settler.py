@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import math
+import time
 from typing import Any
 
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.patience import Patience
 from fabric_fl.jobs.roles.validator import ValidatorRole, stage_of
 from fabric_fl.jobs.signs_of_life import Lookout
+from fabric_fl.jobs.turns import Turns
 from fabric_fl.ledger.status import TaskStatus, Unsettled
 from fl_chaincode.records import RUNNING, SETTLE
 
@@ -18,10 +21,15 @@ class SettlerRole:
     While a task runs, this normally needs no transactions: a validator publishes its scores with its signed result of
     the next round, and committing that round pays the rewards. Separate transactions are sent only when the task has
     ended, or when an unresponsive validator holds up the payment.
+
+    Attributes:
+        turn_in_s: Seconds until the job should call `act` again even without a chaincode event, to settle a round.
     """
 
-    def __init__(self, context: JobContext, lookout: Lookout) -> None:
-        self._context = context
+    def __init__(self, context: JobContext, lookout: Lookout, turns: Turns) -> None:
+        self._context, self._turns = context, turns
+        self._due_since: dict[int, float] = {}  # by the round's number
+        self.turn_in_s = math.inf
         self._patience = Patience(context.task, context.store, lookout, context.outage_ended)
 
     def pending(self, status: TaskStatus) -> bool:
@@ -43,6 +51,7 @@ class SettlerRole:
 
     def act(self, status: TaskStatus, validator: ValidatorRole) -> bool:
         """Take the next step towards paying a committed round's rewards; return whether there was one to take."""
+        self.turn_in_s = math.inf
         self._patience.reset(but=[unsettled.round.number for unsettled in status.unsettled])
         mine = (unsettled for unsettled in status.unsettled if self._context.msp_id in unsettled.round.validators)
         return any(self._advance_settlement(unsettled, status, validator) for unsettled in mine)
@@ -65,21 +74,22 @@ class SettlerRole:
             return False
         opening = self._unrevealed_scores(unsettled)
         if opening is not None:
-            context.ledger.open_scores(context.task.id, round_.number, **opening)
+            with self._turns.timing():
+                context.ledger.open_scores(context.task.id, round_.number, **opening)
             context.done("opened", round_.number)
             return True
         if context.task.scoring.is_cumulative and unsettled is not status.unsettled[0]:
             return False  # scores add up in the order of the rounds
         everybody = len(unsettled.attestations) == len(round_.validators)
         if (everybody or waited) and self._are_all_scores_revealed(unsettled):
-            return self._settle(round_.number)
+            return self._settle_in_turn(unsettled)
         if not waited:
             return False
         if context.msp_id not in unsettled.settle_votes:
             context.ledger.vote(context.task.id, round_.number, SETTLE, round_.attempt)
             context.done("voted to settle", round_.number)
             return True
-        return len(unsettled.settle_votes) >= round_.q and self._settle(round_.number)
+        return len(unsettled.settle_votes) >= round_.q and self._settle_in_turn(unsettled)
 
     def _awaited(self, unsettled: Unsettled) -> list[str]:
         """Return the MSP IDs of the other validators that have yet to attest a round, or to reveal their scores."""
@@ -90,10 +100,16 @@ class SettlerRole:
         }
         return [other for other in unsettled.round.validators if other not in (*done, self._context.msp_id)]
 
-    def _settle(self, round_number: int) -> bool:
-        """Send the transaction that settles a round and pays its rewards, and return True."""
-        self._context.ledger.settle(self._context.task.id, round_number)
-        self._context.done("settled", round_number)
+    def _settle_in_turn(self, unsettled: Unsettled) -> bool:
+        """Send the transaction that settles a round and pays its rewards; return False before this validator's turn."""
+        number = unsettled.round.number
+        active = unsettled.settle_votes or unsettled.attestations.keys()
+        since = self._due_since.setdefault(number, time.monotonic())
+        if (left := since + self._turns.delay_s(active, number) - time.monotonic()) > 0:
+            self.turn_in_s = min(self.turn_in_s, left)
+            return False
+        self._context.ledger.settle(self._context.task.id, number)
+        self._context.done("settled", number)
         return True
 
     def _are_all_scores_revealed(self, unsettled: Unsettled) -> bool:

@@ -211,7 +211,8 @@ class TrainerRole:
     def _join(self, status: TaskStatus) -> None:
         """Check that this organisation's `Trainer` object and data fit the task, then join the task on the ledger."""
         self._check_before_joining(status)
-        self._context.ledger.join_task(self._context.task.id, self._context.approval)
+        with self._context.organisation.joining:
+            self._context.ledger.join_task(self._context.task.id, self._context.approval)
         self._context.done("joined", status.round.number)
 
     def _check_before_joining(self, status: TaskStatus) -> None:

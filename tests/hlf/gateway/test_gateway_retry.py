@@ -4,7 +4,7 @@ import grpc
 import pytest
 from gateway_server import Failure
 
-from hlf.gateway.commit import Status
+from hlf.gateway.commit import Status, SubmittedTransaction
 from hlf.gateway.errors import (
     CommitError,
     CommitStatusError,
@@ -80,6 +80,14 @@ def test_a_transaction_that_an_orderer_may_have_lost_is_submitted_again_with_the
     first, second = server.requests["Submit"]
     assert first == second
     assert len(server.transactions) == 1
+
+
+def test_the_wait_for_an_overloaded_peer_doubles_up_to_twenty_seconds(transaction, server, monkeypatch):
+    waits, status = [], SubmittedTransaction.status
+    monkeypatch.setattr(SubmittedTransaction, "status", lambda self, timeout: waits.append(timeout) or status(self))
+    server.script["CommitStatus"].extend([LATE] * 3)
+    assert submit_until_committed(transaction, patient()).successful
+    assert waits == [5, 10, 20, 20]
 
 
 def test_a_transaction_found_invalid_is_reported_as_such(transaction, server):

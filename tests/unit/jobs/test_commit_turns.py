@@ -7,12 +7,14 @@ import queue
 import threading
 import time
 from collections.abc import Callable
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, once_committed
 from waiting import wait_for
 
+from fabric_fl.jobs import turns
 from fabric_fl.jobs.events import Wakeups
 from fabric_fl.jobs.roles import validator
 from fabric_fl.ledger import FLLedger
@@ -53,7 +55,8 @@ def test_commit_waits_for_a_pending_attestation_and_is_submitted_once(
     consortium: Consortium, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(validator, "_GRACE_S", LONG)
-    monkeypatch.setattr(validator, "_TURN_S", LONG)
+    monkeypatch.setattr(turns, "SHORTEST_TURN_S", LONG)
+    monkeypatch.setattr(validator, "SHORTEST_TURN_S", LONG)
     consortium.create_task(k=3, min_updates=3, rounds=2)
     ledger = consortium.ledgers[LAST]
 
@@ -93,6 +96,43 @@ def test_next_validator_commits_when_the_first_in_turn_does_not(
     ]
     consortium.run([*others, consortium.participant(ORGANISATIONS[1], ledger=silent)])
     assert first.model(TASK, 1).attested_by == ORGANISATIONS
+
+
+def test_one_validator_settles_each_round_at_the_end_of_a_task(
+    consortium: Consortium, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(validator, "_GRACE_S", LONG)
+    monkeypatch.setattr(turns, "SHORTEST_TURN_S", LONG)
+    settled, settle = [], FLLedger.settle
+
+    def slowly(self: FLLedger, task: str, number: int) -> Any:
+        settled.append(number)
+        time.sleep(0.3)  # Without turns, the others would send theirs meanwhile.
+        return settle(self, task, number)
+
+    monkeypatch.setattr(FLLedger, "settle", slowly)
+    consortium.create_task(k=3, min_updates=3, rounds=1)
+    consortium.run()
+    assert settled == [1]
+
+
+@pytest.mark.parametrize(
+    ("transactions", "turn"), [([], 0.3), ([0.01], 0.3), ([2, 0.1], 4), ([60], 10), ([60, 1, 0.5, 1], 2)]
+)
+def test_a_turn_outlasts_the_slowest_recent_transaction(transactions, turn, monkeypatch):
+    now, third = [0.0], turns.Turns("Org3MSP")
+    monkeypatch.setattr(turns, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    for seconds in transactions:
+        with third.timing():
+            now[0] += seconds
+
+    assert [third.delay_s(ORGANISATIONS, number) for number in (1, 2, 3)] == pytest.approx([turn, 0, 2 * turn])
+    assert third.delay_s(ORGANISATIONS[:2], 1) == pytest.approx(2 * turn)
+
+
+def test_validators_begin_their_downloads_with_different_trainers() -> None:
+    orders = ["".join(validator._fetching_order("fedcba", "eca", me)) for me in "ace"]
+    assert orders == ["abcdef", "cdefab", "efabcd"]
 
 
 class Heard:

@@ -97,14 +97,12 @@ def _await_end(grid: LedgerGrid, part: Part) -> tuple[Result, list[str]]:
             with suppress(LedgerRefused):  # It has already ended, by its `stop` or in an earlier run.
                 ledger.cancel_task(part.task)
         else:
-            logger.warning(
-                "your ServerApp has ended after round %d, so you train no more. This job notifies the others, and "
-                "stays to validate and to be paid until %s has ended. To end it now, its creator runs "
-                "`fabric-fl task cancel %s`",
-                last,
-                part.task,
-                part.task,
+            notice = (
+                f"your ServerApp has ended after round {last}, so you train no more. This job notifies the others, and "
+                f"stays to validate and to be paid until {part.task} has ended. To end it now, its creator runs "
+                f"`fabric-fl task cancel {part.task}`"
             )
+            logger.warning("%s", notice)
         grid.job.end_training()
     result = grid.job.result()
     if grid.has_task_ended:

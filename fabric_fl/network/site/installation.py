@@ -71,10 +71,11 @@ class InstalledUnit:
         return None
 
     def last_line(self, since: float) -> str:
-        """Return the last line that its processes have printed since a Unix time; "" if the journal has none."""
+        """Return the last line that its newest main process has printed since a Unix time; "" if there is none."""
         words = ("--quiet", "--output=cat", "--lines=1", f"--since=@{since:.0f}", f"_SYSTEMD_UNIT={self.name}")
-        with suppress(NetworkError):
-            return _run(*_as_root(may_ask=False), "journalctl", *words).strip()
+        with suppress(NetworkError):  # After a restart, the journal may still end with the former process's lines.
+            process = _run("systemctl", "show", "--value", "--property", "ExecMainPID", self.name).strip()
+            return _run(*_as_root(may_ask=False), "journalctl", *words, f"_PID={process}").strip()
         return ""
 
     def take_over(self, is_running: Callable[[], bool]) -> bool:

@@ -19,7 +19,7 @@ from fabric_fl.network.supervision import Supervisor
 from hlf.osutil.polling import poll_until
 
 _START_S = 180.0  # Nodes whose certificates have expired crash until the renewal reaches them.
-_JOURNAL_S = 2.0
+_JOURNAL_S = 3.0  # The journal may lag behind. After five seconds, systemd starts another process.
 
 
 def start_service(home: Home) -> None:

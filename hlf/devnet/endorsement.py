@@ -25,8 +25,8 @@ _log = logging.getLogger(__name__)
 
 Response: TypeAlias = proposal_response_pb2.ProposalResponse
 
-_FEW_ENDORSERS = 10
-"""A larger set is not searched for unnecessary members, which is quadratic in its size. A majority has none."""
+_NEEDED_IN_A_ROW = 10
+"""The search for unnecessary endorsers ends after so many necessary ones. It is quadratic, and a majority has none."""
 
 
 class EndorserFailed(Exception):  # noqa: N818
@@ -208,7 +208,7 @@ class Endorsement:
 
         The organisations that have not failed are taken in random order, as in Fabric, except that those that were
         already asked to endorse come first, and then the gateway's own. An extra endorsement never breaks a policy, so
-        a binary search finds how many are needed. Of a few, each that the others make unnecessary is then dropped.
+        a binary search finds how many are needed. Those among them that the policy does not need are then dropped.
         """
         satisfied = self._policy(namespaces)
         available = [each for each in self._endorsers if each not in self._failed]
@@ -217,11 +217,12 @@ class Endorsement:
         count = bisect_left(range(len(available) + 1), True, key=lambda count: satisfied(tuple(available[:count])))
         if count > len(available):
             return ()
-        chosen = tuple(available[:count])
-        for msp_id in reversed(chosen) if count <= _FEW_ENDORSERS else ():
-            without = tuple(each for each in chosen if each != msp_id)
-            if satisfied(without):
-                chosen = without
+        chosen, needed = tuple(available[:count]), 0
+        for index in reversed(range(count)):
+            without = chosen[:index] + chosen[index + 1 :]
+            chosen, needed = (without, 0) if satisfied(without) else (chosen, needed + 1)
+            if needed == _NEEDED_IN_A_ROW:
+                break
         return tuple(sorted(chosen, key=lambda each: each != self._local))
 
     def _start_endorsement_request(self, msp_id: str) -> None:

@@ -111,6 +111,20 @@ def test_an_organisation_that_the_policy_does_not_want_is_not_among_the_endorser
     assert Gateway(trial, all_rules(put()), {CHAINCODE: rule}).endorse() in (["Org2MSP"], ["Org3MSP"])
 
 
+@pytest.mark.parametrize(("needed", "named"), [(3, 7), (12, 23), (51, 100)])
+def test_of_a_hundred_organisations_only_as_many_are_asked_as_the_policy_needs(needed, named):
+    everybody = [f"Org{number}MSP" for number in range(100)]
+    wanted = set(everybody[-named:])
+
+    def policy(_names):
+        return lambda organisations: len(wanted.intersection(organisations)) >= needed
+
+    for _ in range(10):
+        endorsement = Endorsement(dict.fromkeys(everybody), proposed(), "Org0MSP", policy, once=False)
+        chosen = endorsement._minimal_endorser_set((CHAINCODE,))
+        assert (len(chosen), wanted.issuperset(chosen)) == (needed, True)
+
+
 def test_the_policies_of_called_chaincodes_count_too(trial):
     def calling(params):
         put()(params)

@@ -7,9 +7,10 @@ failed delays the round by one turn.
 
 from __future__ import annotations
 
+import math
 import time
 from collections import deque
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Hashable, Iterator
 from contextlib import contextmanager
 
 SHORTEST_TURN_S = 0.3
@@ -25,6 +26,7 @@ class Turns:
     def __init__(self, msp_id: str) -> None:
         self._msp_id = msp_id
         self._seconds: deque[float] = deque(maxlen=_REMEMBERED)
+        self._begin: dict[Hashable, float] = {}  # when the first turn begins, by transaction
 
     @property
     def transaction_s(self) -> float:
@@ -44,6 +46,20 @@ class Turns:
             return len(validators)
         return (sorted(validators).index(self._msp_id) - number) % len(validators)
 
-    def delay_s(self, validators: Collection[str], number: int) -> float:
-        """Return the seconds for which this validator leaves a transaction of round `number` to those before it."""
-        return self.rank(validators, number) * max(SHORTEST_TURN_S, 2 * self.transaction_s)
+    def left_s(self, transaction: Hashable, validators: Collection[str], number: int, grace_s: float = 0.0) -> float:
+        """Return the seconds until this validator's turn to send a transaction that is due; zero or less if it is now.
+
+        Args:
+            transaction: Identifies the transaction from one call to the next.
+            validators: Those that take turns.
+            number: The round's number, with which their order rotates.
+            grace_s: Seconds before the first turn. If a later call shortens them, the turns still begin no earlier than
+                that call, or several would have passed at once.
+        """
+        now = time.monotonic()
+        begin = self._begin[transaction] = min(self._begin.get(transaction, math.inf), now + grace_s)
+        return begin + self.rank(validators, number) * max(SHORTEST_TURN_S, 2 * self.transaction_s) - now
+
+    def postpone(self, transaction: Hashable) -> None:
+        """Let the turns for a transaction begin anew when it is next due."""
+        self._begin.pop(transaction, None)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import math
-import time
 from typing import Any
 
 from fabric_fl.jobs.context import JobContext
@@ -28,7 +27,6 @@ class SettlerRole:
 
     def __init__(self, context: JobContext, lookout: Lookout, turns: Turns) -> None:
         self._context, self._turns = context, turns
-        self._due_since: dict[int, float] = {}  # by the round's number
         self.turn_in_s = math.inf
         self._patience = Patience(context.task, context.store, lookout, context.outage_ended)
 
@@ -104,8 +102,7 @@ class SettlerRole:
         """Send the transaction that settles a round and pays its rewards; return False before this validator's turn."""
         number = unsettled.round.number
         active = unsettled.settle_votes or unsettled.attestations.keys()
-        since = self._due_since.setdefault(number, time.monotonic())
-        if (left := since + self._turns.delay_s(active, number) - time.monotonic()) > 0:
+        if (left := self._turns.left_s(("settle", number), active, number)) > 0:
             self.turn_in_s = min(self.turn_in_s, left)
             return False
         self._context.ledger.settle(self._context.task.id, number)

@@ -126,8 +126,22 @@ def test_a_turn_outlasts_the_slowest_recent_transaction(transactions, turn, monk
         with third.timing():
             now[0] += seconds
 
-    assert [third.delay_s(ORGANISATIONS, number) for number in (1, 2, 3)] == pytest.approx([turn, 0, 2 * turn])
-    assert third.delay_s(ORGANISATIONS[:2], 1) == pytest.approx(2 * turn)
+    assert [third.left_s("commit", ORGANISATIONS, number) for number in (1, 2, 3)] == pytest.approx([turn, 0, 2 * turn])
+    assert third.left_s("commit", ORGANISATIONS[:2], 1) == pytest.approx(2 * turn)
+
+
+def test_the_turns_begin_when_the_last_attestation_ends_the_grace(monkeypatch):
+    now, everybody = [0.0], [turns.Turns(each) for each in ORGANISATIONS]
+    monkeypatch.setattr(turns, "time", SimpleNamespace(monotonic=lambda: now[0]))
+
+    def left(seconds, grace_s):
+        now[0] = seconds
+        return [each.left_s("commit", ORGANISATIONS, 3, grace_s) for each in everybody]
+
+    assert left(0, grace_s=30) == pytest.approx([30, 30.3, 30.6])
+    assert left(10, grace_s=30) == pytest.approx([20, 20.3, 20.6])
+    assert left(20, grace_s=0) == pytest.approx([0, 0.3, 0.6])
+    assert left(20.3, grace_s=0) == pytest.approx([-0.3, 0, 0.3])
 
 
 def test_validators_begin_their_downloads_with_different_trainers() -> None:

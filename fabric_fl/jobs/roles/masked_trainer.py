@@ -125,14 +125,14 @@ class MaskedRole:
     def _send_join_transaction(self, entry: MaskingEntry, table: int) -> None:
         """Join the masked task on the ledger, with the public key, the weight, and `table`, the table's version."""
         ledger, task, approval = self._context.ledger, self._context.task, self._context.approval
-        try:
-            with self._context.organisation.joining:
+        with self._context.organisation.joining:
+            try:
                 ledger.join_masked(task.id, entry.key.public, entry.num_examples, table, approval)
-        except LedgerRefused as refused:
-            if refused.code != "FL-ARGUMENT-COUNT":
-                raise
-            # An older contract has no argument for the table's version.
-            ledger.join_masked(task.id, entry.key.public, entry.num_examples, approval=approval)
+            except LedgerRefused as refused:
+                if refused.code != "FL-ARGUMENT-COUNT":
+                    raise
+                # An older contract has no argument for the table's version.
+                ledger.join_masked(task.id, entry.key.public, entry.num_examples, approval=approval)
 
     def _table_version(self) -> int:
         """Return the version number of this organisation's data table, which rises when enough patients have changed.

@@ -91,34 +91,51 @@ def large_model_notice(task: Task, *, in_form: bool = False) -> str:
 
 
 def _quickest_settings(task: Task, *, in_form: bool) -> str:
-    """Return sentences that name the settings with which a round's transfers take least time; "" if it has them."""
-    quick, settings = task, []
+    """Return sentences that name the settings with which a round's transfers take least time; "" if it has them.
+
+    They may add validators, but never remove one, because that would change whom the members trust.
+    """
+    widths = [task.bits]
     if task.bits is None and can_narrow(task.model.kind):
-        quick = replace(quick, bits=narrow_bits(is_masked=task.masking is not None))
+        widths.append(narrow_bits(is_masked=task.masking is not None))
+    validators = [task.validators]
+    if set(task.validators) < set(task.trainers) and len(task.trainers) <= MANY:
+        validators.append(task.trainers)
+    quick = min(
+        (replace(task, bits=bits, validators=each) for bits in widths for each in validators), key=_busiest_line
+    )
+    settings, condition = [], "lines are equally fast in both directions"
+    if quick.bits != task.bits:
         settings.append(f"`bits` set to {quick.bits}")
-    everybody = replace(quick, validators=task.trainers)
-    if len(task.trainers) <= MANY and _busiest_line(everybody) < _busiest_line(quick):
-        quick = everybody
+    if quick.validators != task.validators:
         settings.append(f"all {in_words(len(task.trainers))} trainers as `validators`")
+        condition += " and no trainer is a guest"
     advice = ""
     if settings:
         advice = (
-            f" With {' and '.join(settings)}{' in a task file' * in_form}, a round would wait for "
+            f" With {' and '.join(settings)}{' in a task file' if in_form else ''}, a round would wait for "
             f"{format_bytes(_busiest_line(quick))} on one line instead of {format_bytes(_busiest_line(task))}, if "
-            "lines are equally fast in both directions."
+            f"{condition}."
         )
     if task.k > MANY and task.masking is None:
-        advice += " A validator downloads every update, so fewer trainers in each round (`k`) shorten a round, too."
+        advice += " A validator downloads every update, so fewer trainers in each round (`k`) make a round shorter."
     return advice
 
 
 def _busiest_line(task: Task) -> int:
     """Return the bytes that a round moves one after the other, if every member serves its own store.
 
-    The updates travel first. A trainer that does not validate then downloads the model, which always has 32 bits.
+    The updates travel first. A trainer that does not validate then downloads the model, which always has 32 bits. With
+    16 bits and an adaptive server step, it needs the server's state, too.
     """
-    updates = max(_updates_moved(task)) * update_bytes(task.model.size, task.bits)
-    return updates + task.model.size * (not set(task.trainers) <= set(task.validators))
+    from fabric_fl.aggregation.masking.narrow import needs_state
+
+    size = task.model.size
+    updates = max(_updates_moved(task)) * update_bytes(size, task.bits)
+    if set(task.trainers) <= set(task.validators):
+        return updates
+    has_state = task.bits == 16 and needs_state(task.server.to_json())
+    return updates + (round_bytes(size, task.bits, 0, task.server.step) if has_state else size)
 
 
 def _updates_moved(task: Task) -> tuple[int, int]:

@@ -15,6 +15,7 @@ from fabric_fl.tasks.continuation import next_task
 from fabric_fl.tasks.notices import large_model_notice, task_notices
 from fabric_fl.tasks.taskfields import with_defaults
 from fabric_fl.tasks.taskfile import read_task_file
+from fl_chaincode.specification import MaskingSpec
 
 MODEL = describe_mlp([2, 1])
 UNSCORED = {"scoring": {"rule": "none"}}
@@ -215,6 +216,23 @@ def test_the_creator_of_a_large_model_learns_the_quickest_settings_for_its_membe
     }
 
     assert advice in large_model_notice(replace(task, **fields | changes))
+
+
+def test_the_advice_removes_no_validator_and_counts_the_servers_state(network):
+    """Under FedAdam, a masked trainer with 16 bits that does not validate also downloads 1.92 GB of state."""
+    task = network["North"].create_task("adaptive", MODEL, server={"step": "fedadam"})
+    task = replace(task, model=replace(task.model, size=320 * 10**6))
+    members = tuple(f"Org{number}MSP" for number in range(20))
+
+    def masked(count):
+        fields = {"trainers": members[:count], "validators": members[:7], "k": count}
+        return large_model_notice(replace(task, masking=MaskingSpec(1), **fields))
+
+    for validators in (("Org9MSP",), members[:7]):
+        assert "`validators`" not in large_model_notice(replace(task, validators=validators))
+    assert "16, a round would wait for 5.28 GB on one line instead of 6.4 GB" in masked(20)
+    assert "16 and all eight trainers as `validators`, a round would wait for 1.12 GB" in masked(8)
+    assert masked(8).endswith("and no trainer is a guest.")
 
 
 @pytest.mark.parametrize(("fields", "horizon"), [({}, 5), ({"bits": 8}, 8), ({"server": {"step": "fedadam"}}, 3)])

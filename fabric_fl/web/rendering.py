@@ -77,7 +77,7 @@ def environment() -> jinja2.Environment:
         *(all_of, in_words, listed, money, role_name, as_words),
         *(date_in_words, organisations, sentences, filters.signed, thousands, filters.tone, filters.wait_for),
     )
-    templates.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "rounding": ROUNDING}
+    templates.globals |= {"not_proven": NOT_PROVEN, "not_recorded": NOT_RECORDED, "how_rounded": ROUNDING}
     templates.filters |= {function.__name__: function for function in functions} | {
         "python": repr,
         "sentence": capitalised,

@@ -2,6 +2,7 @@
 
 import dataclasses
 import json
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
@@ -71,7 +72,8 @@ class Role(MaskedRole):
 
         ledger = SimpleNamespace(join_masked=join_masked, records=lambda *_: ())
         trainer = SimpleNamespace(table_number=lambda *_: table)
-        part = SimpleNamespace(ledger=ledger, trainer=trainer, training=None, approval=None)
+        part = SimpleNamespace(ledger=ledger, trainer=trainer, training=None, approval=None, notify=None)
+        part.organisation = SimpleNamespace(joining=nullcontext())
         part.task, part.msp_id = SimpleNamespace(id="shock-2"), "Org1MSP"
         super().__init__(part, None, None)
 

@@ -57,7 +57,8 @@ def overlong_key(trainers: Sequence[str], msp_id: str) -> str:
 
 def column_checksums(task: str, columns: Sequence[str]) -> dict[str, int]:
     """Return the entries among a validator's metrics by which members compare their columns; none without names."""
-    orders = {COLUMN_SET: sorted(columns), COLUMN_ORDER: columns} if columns else {}
+    encoded = [name.encode(errors="surrogatepass") for name in columns]  # A header may have had invalid bytes.
+    orders = {COLUMN_SET: sorted(encoded), COLUMN_ORDER: encoded} if columns else {}
     return {key: int(H("fl/columns/v1", task, *names)[:9], 16) for key, names in orders.items()}
 
 

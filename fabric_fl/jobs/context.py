@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Literal, Protocol, cast
 
 from fabric_fl._waivers import Accept
-from fabric_fl.aggregation import AggregationWorker, Tensors
+from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.dismissal import Dismissal, Suspensions
@@ -39,6 +39,7 @@ from fl_chaincode.records import ACTIVE, WITHDRAWN, Round, Task
 from hlf.gateway import GatewayError
 
 if TYPE_CHECKING:
+    from fabric_fl.scoring.updates import Float32
     from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -235,7 +236,8 @@ class JobContext:
         suspensions: Tells whether awaited organisations can no longer act.
         approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
             the ledger when the organisation joins the task.
-        unmasked: In a masked task, the trainer's update for `COMPARED_MODEL`, until the next model is trained.
+        unmasked: In a masked task, the flat update for `COMPARED_MODEL` as it went into the sum, if the job compares it
+            with the others'. It is kept until the next model is trained, because its round may be repeated.
     """
 
     def __init__(self, organisation: OrganisationContext, task: Task, options: RunOptions) -> None:
@@ -256,7 +258,7 @@ class JobContext:
         self.weights = Weights(self.ledger, task.id)
         self.suspensions = Suspensions(organisation.ledger.participants)
         self.approval = options.approval
-        self.unmasked: Tensors | None = None
+        self.unmasked: Float32 | None = None
 
     @property
     def msp_id(self) -> str:

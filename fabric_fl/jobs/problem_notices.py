@@ -8,7 +8,7 @@ from weakref import WeakValueDictionary
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct
-from fabric_fl.reporting.problems import Evidence, TaskProblem, task_problems
+from fabric_fl.reporting.problems import Evidence, TaskProblem, is_explained, task_problems
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import Head, Task
 
@@ -34,6 +34,8 @@ class ProblemWatch:
             if self._is_examined:
                 return []
             new = [problem for problem in task_problems(self._evidence) if problem.key not in self._reported]
+            # Once a mistake is corrected, its problem ends, and no longer explains what was measured before.
+            new = [problem for problem in new if not is_explained(problem, (kind for kind, *_ in self._reported))]
             fresh = [each.without_command() if (each.members, each.command) in self._commands else each for each in new]
             notices = list(self._written(fresh, ledger, me)) if new else []
             self._commands.update((each.members, each.command) for each in new if each.members)

@@ -9,11 +9,31 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
 
 import numpy as np
 
-from fabric_fl.aggregation import ModelBlob, RoundInputs, Tensors
+from fabric_fl.aggregation import ModelBlob, RoundInputs
+from fabric_fl.aggregation.millionths import COMPARED_MODEL
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.scoring.updates import Float32, Held, Row
+
+if TYPE_CHECKING:
+    from fl_chaincode.records import Task
+
+_FEWEST_UPDATES = 3
+"""Two members differ equally from each other, so neither could be named."""
+
+
+def compares_own_update(task: Task, member: str) -> bool:
+    """Return whether a member publishes its `own_advantage` in a task.
+
+    With noise, a single update is always worse than a mean of several. Personalised layers are trained together with
+    the member's own update, and so favour it. In both cases, the comparison would show nothing.
+    """
+    is_scored = task.scoring.rule != "none" and task.rounds >= COMPARED_MODEL and task.k >= _FEWEST_UPDATES
+    is_comparable = kind_of(task.model.kind).is_trained and task.privacy is None and not task.own
+    return is_scored and is_comparable and member in task.trainers and member in task.validators
 
 
 def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callable[[Float32], float]) -> int | None:
@@ -34,8 +54,13 @@ def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callabl
     lengths = [math.sqrt(np.einsum("i,i", update, update, dtype=np.float64)) for update in (own, others)]
     if not all(0 < length < math.inf for length in lengths):
         return None
-    mine = loss(weights - own * np.float32(min(lengths) / lengths[0]))
-    theirs = loss(weights - others * np.float32(min(lengths) / lengths[1]))
+
+    def loss_after(update: Float32, length: float) -> float:
+        moved = update * np.float32(-min(lengths) / length)
+        moved += weights  # In place, which saves a copy of a large model.
+        return loss(moved)
+
+    mine, theirs = map(loss_after, (own, others), lengths)
     if not (0 < mine < math.inf and 0 < theirs < math.inf):
         return None
     return round(100 * (math.log(theirs) - math.log(mine)))
@@ -46,29 +71,32 @@ def advantage_in_round(
     rows: Sequence[Row],
     base: ModelBlob,
     member: str,
-    unmasked: Tensors | None,
+    unmasked: Float32 | None,
     loss: Callable[[ModelBlob], float],
 ) -> int | None:
-    """Return `own_advantage` for a round; None also if the round lacks the member's update, or has no other.
+    """Return `own_advantage` for a round; None also if the round lacks the member's update, or has too few.
 
     Args:
         inputs: The inputs of the round's aggregation.
         rows: The included updates, or their masking groups.
         base: The model from which the round began.
         member: The MSP ID of the member that measures.
-        unmasked: In a masked round, that member's update before masking; None if the job no longer has it.
+        unmasked: In a masked round, that member's flat update as it went into the sum; None if a restart has lost it.
         loss: Returns a model's held-out loss.
     """
     examples = {update.participant: update.num_examples for row in rows for update in row}
-    if member not in examples or len(examples) < 2 or (inputs.groups and unmasked is None):
+    if member not in examples or len(examples) < _FEWEST_UPDATES or (inputs.groups and unmasked is None):
         return None
+    if unmasked is not None and not unmasked.any():  # A missing number would reveal that its masks hide nothing.
+        return 0
     updates = Held().updates(rows, base.layout.size, inputs.bound if inputs.groups else None, base.layout)
     unit, theirs = 2.0**-inputs.f, sum(examples.values()) - examples[member]
+    shares = np.array([sum(update.num_examples for update in row) / theirs for row in rows])
     if unmasked is None:
-        own = updates.combined(np.array([unit * (row[0].participant == member) for row in rows]))
+        is_own = np.array([row[0].participant == member for row in rows])
+        own, others = updates.combined(unit * is_own), updates.combined(unit * shares * ~is_own)
     else:
-        own = unmasked.flat().astype(np.float32, copy=False)
-    others = updates.combined(np.array([unit * sum(each.num_examples for each in row) / theirs for row in rows]))
-    others -= own * np.float32(examples[member] / theirs)
+        own, others = unmasked, updates.combined(unit * shares)
+        others -= own * np.float32(examples[member] / theirs)
     weights = base.tensors.flat().astype(np.float32, copy=False)
     return own_advantage(weights, own, others, lambda flat: loss(ModelBlob(base.layout.split(flat))))

@@ -27,6 +27,7 @@ from fabric_fl.reporting.joint_task_text import joint_task_text
 from fabric_fl.reporting.linked_notice import ANY_TWO
 from fabric_fl.reporting.task_text import sentences, thousands
 from fabric_fl.reporting.visibility import SEVERAL, SINGLE, TWO, who_learns
+from fabric_fl.scoring.own_update import compares_own_update
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import has_rounded_counts, name_of
 from fabric_fl.workspace.disclosure_preview import DisclosurePreview
@@ -334,6 +335,8 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
     is_measured = not is_counting and (task.scoring.rule != "none" or task.worst is not None)
     if holds_out and is_measured and member in task.validators and (preview is None or preview.held_out):
         yield "As a validator, unmasked: how well each model does on your held-out records, and how many these are."
+        if compares_own_update(task, member):
+            yield "Once, unmasked: how much better your own update does on these records than the others' updates."
     if task.privacy is not None:
         yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
 

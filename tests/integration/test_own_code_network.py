@@ -98,7 +98,7 @@ def test_on_round_sees_each_model_once_in_order_and_in_the_callers_thread(traine
 def test_metrics_that_the_task_does_not_name_stay_in_each_organisation(network, trained):
     settled = network["North"].ledger.scores("line").rounds[-1].settlement
 
-    assert set(settled.metrics) == {"loss", "close", "num_examples"}
+    assert set(settled.metrics) == {"loss", "close", "num_examples", "unrelated.own-advantage"}
     for name in NAMES:
         row = network[name].result("line").history[-1]
         assert row["records"] == len(DATA[name][1]) == network[name].logged["records"]

@@ -10,16 +10,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+import numpy as np
+
 from fabric_fl._waivers import REVEALED_UPDATE, how_to_waive, waived
-from fabric_fl.aggregation import MaskedBlob, MaskingError, UpdateHeader, decode_masked
+from fabric_fl.aggregation import MaskedBlob, MaskingError, Tensors, UpdateHeader, decode_masked
 from fabric_fl.aggregation.masking.keys import ROUND, MaskingKey
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate, last_changes, needs_state, shared_shifts
 from fabric_fl.aggregation.masking.self_test import require_reference_masks
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
+from fabric_fl.aggregation.millionths import COMPARED_MODEL
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, MaskingEntry, Member, UpdateEntry
 from fabric_fl.jobs.roles.publisher import ModelPublisher
@@ -39,6 +43,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import sitting_out
 from fabric_fl.ledger.weights import unequal_weights_warning
 from fabric_fl.reporting.series_names import new_keys_advice
+from fabric_fl.scoring.own_update import compares_own_update
 from fl_chaincode.canonical import decode
 from fl_chaincode.records import CLOSE, OPEN, Masking, Round, Task
 
@@ -316,6 +321,7 @@ class MaskedRole:
 
     def _result(self, round_: Round) -> TrainResult:
         """Return the result of training for a round; raise `_NoExamplesError` in place of zeros, which hide nothing."""
+        self._context.unmasked = None
         result = self._trained.pop(round_.j, None) or self._train(round_.j, round_.number)
         if isinstance(result, SkippedRound):
             raise _NoExamplesError
@@ -474,10 +480,8 @@ class MaskedRole:
         else:
             trained = self._result(round_)
             masked = masked_blob(header, weighting, trained.delta, mask)
-            if self._scaffold is not None:
-                # `unit` undoes the weighting, and so converts the sent integers back to changes of model weights.
-                unit = 2.0 ** (weighting.shift - weighting.f) / weighting.num_examples
-                self._scaffold.remember(round_.j, trained, weighting.weigh(trained.delta), unit)
+            unit = 2.0 ** (weighting.shift - weighting.f) / weighting.num_examples
+            self._remember(round_.j, trained, partial(weighting.weigh, trained.delta), unit)
         entry = context.journal.record_update(round_.number, round_.base, masked, opened)
         context.journal.forget_masked(round_.base)
         context.done("journaled", round_.number)
@@ -498,10 +502,23 @@ class MaskedRole:
                 "follows from the last committed change. The range adapts in each round. If this recurs, ask the "
                 "task's creator for a task without `bits`."
             )
-        if self._scaffold is not None:
-            unit = 2.0**-weighting.f * weighting.group / weighting.num_examples
-            self._scaffold.remember(round_.j, trained, update.weighted(), unit)
+        self._remember(round_.j, trained, update.weighted, 2.0**-weighting.f * weighting.group / weighting.num_examples)
         return update
+
+    def _remember(self, j: int, trained: TrainResult, sent: Callable[[], Tensors], unit: float) -> None:
+        """Give SCAFFOLD and the scorer the update as it goes into the sum, after clipping and rounding.
+
+        Args:
+            j: The number of the model that the update is for.
+            trained: The result of local training.
+            sent: Returns the weighted, quantised update without its mask.
+            unit: The factor that undoes the weighting, and so converts these integers back to changes of weights.
+        """
+        context = self._context
+        if self._scaffold is not None:
+            self._scaffold.remember(j, trained, sent(), unit)
+        if j == COMPARED_MODEL and compares_own_update(context.task, context.msp_id):
+            context.unmasked = np.multiply(sent().flat(), unit, dtype=np.float32)
 
     def _committed_changes(self, j: int) -> list[float]:
         """Return how much each tensor changed before model `j`, from files that all members have alike."""

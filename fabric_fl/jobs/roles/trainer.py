@@ -15,7 +15,6 @@ from typing import Protocol
 
 from fabric_fl._waivers import CLIPPED_UPDATE, NOISY_MODEL, how_to_waive, waived
 from fabric_fl.aggregation import ModelBlob, UpdateBlob, decode_update
-from fabric_fl.aggregation.millionths import COMPARED_MODEL
 from fabric_fl.aggregation.narrowing import quantised_values
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
@@ -432,7 +431,6 @@ class TrainerRole:
         uses the same seed.
         """
         context = self._context
-        context.unmasked = None
         model = context.models.read(j - 1)
         self._check_trainer_once(model)
         if self._selection is not None:
@@ -450,8 +448,6 @@ class TrainerRole:
         organisation = getattr(context.trainer, "own_code_of", None)
         if organisation and CLIPPED_UPDATE not in waived(context.options.accept):
             require_representable(context.task, j, model, result.delta, f"`fit` of {organisation}", self._holdout_loss)
-        if j == COMPARED_MODEL and context.task.masking is not None:
-            context.unmasked = result.delta
         context.done("trained", number)
         return result
 

@@ -18,7 +18,16 @@ from fabric_fl.reporting.problems.overlong import overlong
 from fabric_fl.reporting.problems.problem import KINDS, TaskProblem
 from fabric_fl.reporting.problems.updates import left_out
 
-__all__ = ["KINDS", "METRIC_HELP", "Evidence", "TaskProblem", "current_by_kind", "read_problems", "task_problems"]
+__all__ = [
+    "KINDS",
+    "METRIC_HELP",
+    "Evidence",
+    "TaskProblem",
+    "current_by_kind",
+    "is_explained",
+    "read_problems",
+    "task_problems",
+]
 
 METRIC_HELP = "Current problems of a running task, which `fabric-fl task show TASK` explains."
 
@@ -38,10 +47,15 @@ _CAUSES = ("overlong", "column-order", "harmful", "misfit")
 def task_problems(evidence: Evidence) -> tuple[TaskProblem, ...]:
     """Return the problems that a task's records show. If several have the same command, only the last one keeps it."""
     problems = [problem for find in _FINDERS for problem in find(evidence)]
-    if not any(problem.kind in _CAUSES for problem in problems):
-        problems += different_data(evidence)
+    kinds = [problem.kind for problem in problems]
+    problems += (problem for problem in different_data(evidence) if not is_explained(problem, kinds))
     last = {problem.command: problem for problem in problems}
     return tuple(problem if last[problem.command] is problem else problem.without_command() for problem in problems)
+
+
+def is_explained(problem: TaskProblem, kinds: Iterable[str]) -> bool:
+    """Return whether a problem adds nothing for a user who knows of problems of these kinds."""
+    return problem.kind == "data-differ" and any(kind in _CAUSES for kind in kinds)
 
 
 def current_by_kind(problems: Iterable[TaskProblem]) -> dict[str, int]:

@@ -57,7 +57,7 @@ def different_data(evidence: Evidence) -> Iterator[TaskProblem]:
     if _above_others(logarithms, member) < math.log(_LOWEST_LOSS):
         return
     finding = (
-        "The data of " + called(member) + f" seem to differ from the others': for model {COMPARED_MODEL}, its own "
+        f"For model {COMPARED_MODEL}, the data of " + called(member) + " seemed to differ from the others': its own "
         f"update gave a {-math.expm1(-advantages[member]):.0%} lower loss on its held-out records than the others' "
         "updates did."
     )

@@ -127,7 +127,7 @@ def test_any_rounds_give_what_the_documented_rule_gives_and_keep_an_update(round
 
 
 @pytest.mark.parametrize("bits", [1, 20, 21, 22, 26, 27, 31])
-@pytest.mark.parametrize("size", [0, 1, 2048, 5000])
+@pytest.mark.parametrize("size", [0, 1, 2048, 5000, 2**15 + 3])
 def test_squares_are_exact_on_both_sides_of_what_float64_holds(bits, size):
     q = np.random.default_rng(bits).integers(-(2**bits), 2**bits, (3, size)).astype(np.int32)
     q[1], q[2, :1] = 2**bits - 1, -(2**bits)

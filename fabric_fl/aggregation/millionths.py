@@ -26,6 +26,9 @@ OWN_ADVANTAGE, COMPARED_MODEL = f"{UNRELATED}own-advantage", 3
 Earlier models have learnt too little for a mistake to show. This one's metrics are published in the fourth round.
 """
 
+FEWEST_COMPARED = 3
+"""The fewest members for that comparison. Two differ equally from each other, so neither could be named."""
+
 ERROR_METRICS = ("loss", "mae", "rmse")
 """Metrics that measure a model's error. All other metrics are proportions between 0 and 1."""
 

@@ -14,15 +14,13 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, RoundInputs
-from fabric_fl.aggregation.millionths import COMPARED_MODEL
+from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED
+from fabric_fl.learning.own_code.architecture import KIND, Architecture
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.scoring.updates import Float32, Held, Row
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Task
-
-_FEWEST_UPDATES = 3
-"""Two members differ equally from each other, so neither could be named."""
 
 
 def compares_own_update(task: Task, member: str) -> bool:
@@ -31,9 +29,13 @@ def compares_own_update(task: Task, member: str) -> bool:
     With noise, a single update is always worse than a mean of several. Personalised layers are trained together with
     the member's own update, and so favour it. In both cases, the comparison would show nothing.
     """
-    is_scored = task.scoring.rule != "none" and task.rounds >= COMPARED_MODEL and task.k >= _FEWEST_UPDATES
-    is_comparable = kind_of(task.model.kind).is_trained and task.privacy is None and not task.own
+    is_scored = task.scoring.rule != "none" and task.rounds >= COMPARED_MODEL and task.k >= FEWEST_COMPARED
+    is_comparable = kind_of(task.model.kind).is_trained and task.privacy is None and not _is_personalised(task)
     return is_scored and is_comparable and member in task.trainers and member in task.validators
+
+
+def _is_personalised(task: Task) -> bool:
+    return bool(task.own or (task.model.kind == KIND and Architecture.from_text(task.model.architecture).local))
 
 
 def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callable[[Float32], float]) -> int | None:
@@ -85,7 +87,7 @@ def advantage_in_round(
         loss: Returns a model's held-out loss.
     """
     examples = {update.participant: update.num_examples for row in rows for update in row}
-    if member not in examples or len(examples) < _FEWEST_UPDATES or (inputs.groups and unmasked is None):
+    if member not in examples or len(examples) < FEWEST_COMPARED or (inputs.groups and unmasked is None):
         return None
     if unmasked is not None and not unmasked.any():  # A missing number would reveal that its masks hide nothing.
         return 0

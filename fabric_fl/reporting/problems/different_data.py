@@ -10,7 +10,7 @@ import math
 from collections.abc import Iterator, Mapping
 from statistics import median
 
-from fabric_fl.aggregation.millionths import COMPARED_MODEL, OWN_ADVANTAGE, examples_in, metric_values
+from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED, OWN_ADVANTAGE, examples_in, metric_values
 from fabric_fl.ledger.display_names import called
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.measurements import USUAL_CAUSES, how_to_correct
@@ -31,14 +31,13 @@ _MOST_RECORDS = 100
 """Further records would make a difference of a few per cent certain, which is not worth a notice."""
 _SETBACK = 1.05
 """If the common model's loss has risen by more, some update was harmful. Every other member then prefers its own."""
-_FEWEST_MEMBERS = 3
 
 
 def different_data(evidence: Evidence) -> Iterator[TaskProblem]:
     """Yield a problem if one member's own update suits its held-out records clearly better than the others' updates."""
     published = {each.organisation: each.metrics for each in evidence.compared if OWN_ADVANTAGE in each.metrics}
     losses = {member: metric_values(metrics).get("loss", 0) for member, metrics in published.items()}
-    if len(losses) < _FEWEST_MEMBERS or min(losses.values()) <= 0 or _has_risen(evidence.losses):
+    if len(losses) < FEWEST_COMPARED or min(losses.values()) <= 0 or _has_risen(evidence.losses):
         return
     advantages = {member: metrics[OWN_ADVANTAGE] / 100 for member, metrics in published.items()}
     roots = {

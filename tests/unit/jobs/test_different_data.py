@@ -143,14 +143,16 @@ def test_under_masks_an_update_of_zeros_does_not_show_as_a_missing_number(networ
 
 @pytest.mark.parametrize(
     ("fields", "is_compared"),
-    [({}, True), ({"k": 2, "min_updates": 2}, False), ({"own": ["*1"]}, False)],
-    ids=["usual", "two updates", "personalised"],
+    [({}, True), ({"k": 2, "min_updates": 2}, False), ({"own": ["*1"]}, False), ({"local": ["1"]}, False)],
+    ids=["usual", "two updates", "personalised", "local"],
 )
 def test_an_approval_announces_the_comparison_exactly_if_it_is_published(network, fields, is_compared):
     def model():
         return [*initial(), np.zeros(1, "float32")]
 
-    task = network["North"].create_task("t", fl.weights_of(model()), **{"rounds": 3, "min_updates": 3} | fields)
+    fields = dict(fields)
+    weights = fl.weights_of(model(), local=fields.pop("local", ()))
+    task = network["North"].create_task("t", weights, **{"rounds": 3, "min_updates": 3} | fields)
     data = {name: hard_records(seed, 100) for seed, name in enumerate(NAMES)}
 
     network.train("t", data, holdout=0.2, model=model, fit=lambda it, job: [*fit(it, job), it[1]], evaluate=evaluate)

@@ -228,6 +228,10 @@ def dice(out, y):
     return 1 - 2 * (out[:, 0].sigmoid() * y).sum() / (out[:, 0].sigmoid().sum() + y.sum())
 
 
+def ranking(out, y):
+    return (1 - (out[:, :1] - out[:, 0]) * (y[:, None] - y)).relu().mean()
+
+
 def step_under_autocast(net, optimizer, x, y):
     functional.cross_entropy(net(x), y).backward()
     with torch.autocast("cpu"):
@@ -243,10 +247,14 @@ def step_under_autocast(net, optimizer, x, y):
         (with_loss(dice), "a sum that is not divided"),
         (lambda net, _, x, y: net(x).backward(one_hot(y)), "a sum that is not divided"),
         (lambda net, _, x, y: torch.autograd.grad(net(x).sum(), [*net.parameters()]), "a sum that is not divided"),
+        (lambda net, _, x, y: torch.autograd.backward([net(x).sum()]), "a sum that is not divided|an older PyTorch"),
         (Loop("squares", "mean * n", "none", "float32"), "mean loss is multiplied or divided by the size"),
         (Loop("squares", "mean / n", "none", "float32"), "mean loss is multiplied or divided by the size"),
         (Loop("squares", "root of the mean", "none", "float32"), "mixes the records of a batch"),
         (with_loss(cox), "mixes the records of a batch"),
+        (with_loss(lambda out, y: (out[:, :1] - y).square().mean()), "each pair of records"),
+        (with_loss(ranking), "each pair of records"),
+        (with_loss(lambda out, y: (torch.cdist(out, out, 1) * (y[:, None] == y)).mean()), "each pair of records"),
         (with_loss(lambda out, y: functional.cross_entropy(out @ out.T, torch.arange(len(y)))), "mixes the records"),
         (Loop("cross-entropy", "mean", "none", "bfloat16"), "computed in bfloat16"),
         (Loop("cross-entropy", "mean", "GradScaler", "float16"), "computed in float16"),
@@ -262,15 +270,46 @@ def test_a_rejected_loop_is_told_the_cause(clipped_sum, step, said):
         clipped_sum(step)
 
 
-def test_a_constant_that_equals_the_size_of_one_sample_decides_nothing(clipped_sum, monkeypatch):
-    def train(loss):
-        sizes = iter([4, 1, 0, 5])
-        monkeypatch.setattr(dp_sgd.DPSGD, "poisson_sample", lambda self, records: np.arange(next(sizes)))
-        return clipped_sum(with_loss(loss), batches=4)
+@pytest.fixture
+def in_samples(clipped_sum, monkeypatch):
+    """Return a function that trains with a loss, on samples of the given sizes."""
 
-    assert train(lambda out, y: functional.cross_entropy(out, y) / 4).any()
+    def train(loss, *sizes):
+        left = iter(sizes)
+        monkeypatch.setattr(dp_sgd.DPSGD, "poisson_sample", lambda self, records: np.arange(next(left)))
+        return clipped_sum(with_loss(loss), batches=len(sizes))
+
+    return train
+
+
+def test_a_constant_that_equals_the_size_of_one_sample_decides_nothing(in_samples):
+    assert in_samples(lambda out, y: functional.cross_entropy(out, y) / 4, 4, 1, 0, 5).any()
+    assert in_samples(lambda out, y: (out[:, :1] - torch.arange(4)).square().mean(), 4, 1, 0, 5).any()
     with pytest.raises(TrainerError, match="a sum that is not divided"):
-        train(lambda out, y: functional.cross_entropy(out, y, reduction="sum") / 4)
+        in_samples(lambda out, y: functional.cross_entropy(out, y, reduction="sum") / 4, 4, 1, 0, 5)
+
+
+@pytest.mark.parametrize("reduce", MEANS.values(), ids=MEANS)
+def test_a_mean_is_accepted_in_samples_whose_sizes_divide_its_constants(in_samples, reduce):
+    def loss(out, y):
+        halves = by_hand(lambda out, y: 0.5 * (out - one_hot(y)) ** 2)
+        return reduce(lambda reduction: halves(out, y, reduction), len(y)) / 4
+
+    assert in_samples(loss, 2, 4).any()
+
+
+@pytest.mark.parametrize(
+    "loss",
+    [
+        lambda out, y: each(out, y).mean() * (len(y) / len(Y)),
+        lambda out, y: each(out, y).sum() / len(y) * len(y),
+        lambda out, y: each(out, y).mean() + each(out, y).sum() / 24,
+    ],
+    ids=["share of all records", "undone", "multiple of all sizes"],
+)
+def test_a_loss_that_grows_with_its_sample_is_rejected(in_samples, loss):
+    with pytest.raises(TrainerError, match="grows with the size of its batch"):
+        in_samples(loss, 6, 1, 8)
 
 
 class OwnMean(torch.autograd.Function):
@@ -296,7 +335,7 @@ def assigning(net, optimizer, x, y):
 
 
 def with_gradient(net, optimizer, x, y):
-    torch.autograd.backward([each(net(x), y)], [torch.full((len(y),), 1 / len(y))])
+    each(net(x), y).backward(torch.full((len(y),), 1 / len(y)))
     optimizer.step()
 
 
@@ -318,13 +357,14 @@ def checkpointed(**how):
         with_loss(lambda out, y: sum(each(*record) for record in zip(out, y, strict=True)) / len(y)),
         with_loss(lambda out, y: functional.kl_div(out.log_softmax(1), one_hot(y), reduction="batchmean")),
         with_loss(lambda out, y: OwnMean.apply(each(out, y))),
+        with_loss(lambda out, y: -out.log_softmax(1)[:, y].diag().mean()),
         assigning,
         with_gradient,
         logging_and_saving,
         checkpointed(use_reentrant=True),
         lambda net, *others: plain(torch.compile(net, backend="aot_eager"), *others),
     ],
-    ids=["python", "batchmean", "function", "assigned", "gradient", "logged", "checkpoint", "compiled"],
+    ids=["python", "batchmean", "function", "diagonal", "assigned", "gradient", "logged", "checkpoint", "compiled"],
 )
 def test_other_ways_to_write_the_loop_take_the_same_step(clipped_sum, step):
     assert clipped_sum(step) == pytest.approx(clipped_sum(plain), abs=1e-5)

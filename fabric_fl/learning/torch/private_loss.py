@@ -8,7 +8,7 @@ its influence. The checks read the graph that `backward` is about to run, so the
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from fabric_fl.learning.errors import TrainerError
@@ -29,11 +29,38 @@ class _Path(NamedTuple):
         is_divided: Whether it was divided by a multiple of the batch's size.
         is_averaged: Whether that was done by a mean of all values.
         power: How often it was multiplied by exactly the batch's size, minus how often it was divided by it.
+        divisor: The number by which the loss was divided in all; None if that may not include the batch's size.
     """
 
     is_divided: bool = False
     is_averaged: bool = False
     power: int = 0
+    divisor: float | None = 1
+
+    def divided(self, number: float, records: int, *, is_scalar: bool) -> _Path:
+        """Return the path after a division, whose result is one value if `is_scalar`."""
+        is_multiple, divisor = _is_multiple(number, records), self.divisor
+        if is_scalar:
+            divisor = divisor and divisor * number
+        elif is_multiple:  # It may be the batch's size, or a constant in each record's loss.
+            divisor = None
+        return self._replace(is_divided=self.is_divided or is_multiple, divisor=divisor)
+
+
+class _Batch(NamedTuple):
+    """What one backward pass suggests. A constant may happen to equal one batch's size, so only all of them decide.
+
+    Attributes:
+        records: The size of the batch.
+        uses_size_again: Whether a mean was also multiplied or divided by exactly that size.
+        has_pairs: Whether the loss has a value for each pair of records.
+        divisors: The number by which each term of the loss was divided, if it is known.
+    """
+
+    records: int
+    uses_size_again: bool
+    has_pairs: bool
+    divisors: set[float]
 
 
 def mark_layer_output(output: Any) -> None:
@@ -51,7 +78,7 @@ class LossCheck:
     def __init__(self) -> None:
         self.factors: set[float] = set()
         self._is_independent = False
-        self._uses_size_again: list[bool] = []  # by backward pass
+        self._batches: list[_Batch] = []
 
     def require_mean(self, losses: Sequence[Any], gradients: Sequence[Any], records: int) -> None:
         """Raise TrainerError unless a backward pass gives each record a gradient that is independent of the batch.
@@ -69,7 +96,7 @@ class LossCheck:
             raise precision_error(narrow.pop())
         self.factors = set()
         starts = [
-            (root, self._multiplied(_Path(), gradient, records))
+            (root, self._multiplied(_Path(), gradient, records, is_scalar=True))
             for root, gradient in zip(roots, gradients, strict=True)
         ]
         ends = list(self._paths_to_layers(starts, records))
@@ -81,17 +108,34 @@ class LossCheck:
                 "rescales all others",
                 remedy=_PLAIN_MEAN,
             )
-        self._uses_size_again.append(any(path.power and path.power - path.is_averaged != -1 for _, path in ends))
+        self._batches.append(
+            _Batch(
+                records,
+                uses_size_again=any(path.power and path.power - path.is_averaged != -1 for _, path in ends),
+                has_pairs=_has_pairs(roots, records),
+                divisors={path.divisor for _, path in ends if path.divisor},
+            )
+        )
         outputs = [torch.autograd.graph.GradientEdge(*edge) for edge in dict(ends) if _has_records(edge, records)]
         if outputs and not self._is_independent:
             self._is_independent = _require_independent_records(losses, gradients, outputs)
 
-    def require_one_division(self) -> None:
-        """Raise TrainerError if all losses were a mean that was also multiplied or divided by the size of the batch.
-
-        One batch cannot show that, because a constant in the loss may happen to equal its size.
-        """
-        if self._uses_size_again and all(self._uses_size_again):
+    def finish_round(self) -> None:
+        """Raise TrainerError if all of the round's batches show that one record changes the others' gradients."""
+        if not self._batches:
+            return
+        if all(batch.has_pairs for batch in self._batches):
+            raise TrainerError(
+                "the loss has a value for each pair of records, so one record changes the gradients of all others",
+                remedy="Give outputs and labels the same shape: PyTorch combines the shapes (n, 1) and (n,) to (n, n). "
+                + _PLAIN_MEAN,
+            )
+        if _has_constant_divisor(self._batches):
+            raise TrainerError(
+                "the loss grows with the size of its batch, as a sum does, so one record rescales all others",
+                remedy=_PLAIN_MEAN,
+            )
+        if all(batch.uses_size_again for batch in self._batches):
             raise TrainerError(
                 "the mean loss is multiplied or divided by the size of its batch, so one record rescales all others",
                 remedy="Call `backward` on the mean itself. If that number is a constant which only equals the size, "
@@ -109,27 +153,27 @@ class LossCheck:
             if _is_layer_output(edge):
                 yield edge, path
                 continue
-            node, is_scalar = edge[0], math.prod(_metadata(edge).shape) == 1
-            if (count := _averaged_count(edge)) and count % records == 0:
-                path = path._replace(is_divided=True, is_averaged=path.is_averaged or is_scalar)
-            elif is_scalar and _is_opaque(node):
-                path = path._replace(is_divided=True)  # It may take the mean, and nothing shows whether it does.
+            node, is_scalar = edge[0], _size(edge) == 1
+            if count := _averaged_count(edge):
+                path = path.divided(count, records, is_scalar=is_scalar)
+                path = path._replace(is_averaged=path.is_averaged or (is_scalar and count % records == 0))
+            elif is_scalar and _is_opaque(node):  # It may take the mean, and nothing shows whether it does.
+                path = path._replace(is_divided=True, divisor=None)
             if node.name().startswith("DivBackward") and (divisor := _single_value(_constant_operand(node))):
-                is_divided = path.is_divided or _is_multiple(divisor, records)
-                path = _Path(is_divided, path.is_averaged, path.power - (divisor == records))
-            is_product = node.name().startswith(("MulBackward", "DotBackward"))
-            onward = self._multiplied(path, _constant_operand(node), records) if is_product else path
-            starts += [(below, onward) for below in node.next_functions]
+                path = path.divided(divisor, records, is_scalar=is_scalar)
+                path = path._replace(power=path.power - (divisor == records))
+            if node.name().startswith(("MulBackward", "DotBackward")):
+                path = self._multiplied(path, _constant_operand(node), records, is_scalar=is_scalar)
+            starts += [(below, path) for below in node.next_functions]
 
-    def _multiplied(self, path: _Path, operand: Any, records: int) -> _Path | None:
+    def _multiplied(self, path: _Path, operand: Any, records: int, *, is_scalar: bool) -> _Path | None:
         """Return a path after its gradient was multiplied by a number or tensor; None if no gradient is left."""
         if (factor := _single_value(operand)) is None:
             return path
         if not factor:
             return None
         self.factors.add(factor)
-        is_divided = path.is_divided or _is_multiple(1 / factor, records)
-        return _Path(is_divided, path.is_averaged, path.power + (factor == records))
+        return path.divided(1 / factor, records, is_scalar=is_scalar)._replace(power=path.power + (factor == records))
 
 
 def precision_error(dtype: Any) -> TrainerError:
@@ -173,11 +217,43 @@ def _require_independent_records(losses: Sequence[Any], gradients: Sequence[Any]
     return any(direction.any() for direction in directions)
 
 
-def _edges_below(roots: Sequence[Any]) -> Iterator[Any]:
-    """Yield each tensor that gets a gradient, as a pair of the node that has computed it and its number there."""
+def _has_constant_divisor(batches: Sequence[_Batch]) -> bool:
+    """Return whether a term of the loss was divided by the same number in batches of different sizes."""
+    known = [batch for batch in batches if batch.divisors]
+    return len({batch.records for batch in known}) > 1 and any(
+        all(any(math.isclose(divisor, own, rel_tol=5e-7) for own in batch.divisors) for batch in known)
+        for divisor in known[0].divisors
+    )
+
+
+def _has_pairs(roots: Sequence[Any], records: int) -> bool:
+    """Return whether the loss builds a table of records by records, and uses more of it than its diagonal.
+
+    A second derivative does not show this if each record meets only the others' labels, or if the loss is a hinge.
+    """
+
+    def is_table(edge: Any) -> bool:
+        shape = list(_metadata(edge).shape)
+        return shape[:2] == [records, records] or shape[:3] == [1, records, records]
+
+    def is_end(edge: Any) -> bool:
+        return _is_layer_output(edge) or edge[0].name().startswith(("Diagonal", "Trace"))
+
+    for edge in filter(is_table, _edges_below(roots, is_end)):
+        inputs = [below for below in edge[0].next_functions if below[0] is not None]
+        if inputs and not any(is_table(below) or _size(below) == _size(edge) for below in inputs):
+            return True
+    return False
+
+
+def _edges_below(roots: Sequence[Any], is_end: Callable[[Any], bool] = lambda _: False) -> Iterator[Any]:
+    """Yield each tensor that gets a gradient, as a pair of the node that has computed it and its number there.
+
+    A tensor for which `is_end` holds is neither yielded nor followed.
+    """
     waiting, seen = list(roots), set()
     while waiting:
-        if (edge := waiting.pop())[0] is not None and edge not in seen:
+        if (edge := waiting.pop())[0] is not None and edge not in seen and not is_end(edge):
             seen.add(edge)
             waiting += edge[0].next_functions
             yield edge
@@ -186,6 +262,10 @@ def _edges_below(roots: Sequence[Any]) -> Iterator[Any]:
 def _metadata(edge: Any) -> Any:
     """Return an object with the `shape` and `dtype` of an edge's tensor."""
     return edge[0]._input_metadata[edge[1]]
+
+
+def _size(edge: Any) -> int:
+    return int(math.prod(_metadata(edge).shape))
 
 
 def _has_records(edge: Any, records: int) -> bool:
@@ -210,7 +290,7 @@ def _averaged_count(edge: Any) -> int:
     """
     node = edge[0]
     if node.name().startswith("MeanBackward"):
-        return int(math.prod(node._saved_self_sym_sizes) // max(1, math.prod(_metadata(edge).shape)))
+        return int(math.prod(node._saved_self_sym_sizes) // max(1, _size(edge)))
     if getattr(node, "_saved_reduction", None) != _MEAN:
         return 0
     if not hasattr(node, "_saved_total_weight"):
@@ -241,5 +321,7 @@ def _single_value(operand: Any) -> float | None:
 
 
 def _is_multiple(number: float, records: int) -> bool:
-    """Return whether a number is a multiple of the batch's size, within the precision of float32."""
+    """Return whether a number is a multiple of the batch's size; for a float, within the precision of float32."""
+    if isinstance(number, int):
+        return number % records == 0
     return 0 < number < math.inf and math.isclose(number, round(number / records) * records, rel_tol=2e-7)

@@ -49,9 +49,8 @@ class RecordGradients:
         from opacus import GradSampleModule
 
         with ExitStack() as stack:
-            stack.callback(_forget_activations, self._net)
             earlier = {key for layer in self._net.modules() for key in layer._backward_hooks}
-            stack.callback(GradSampleModule(self._net, strict=False).to_standard_module)
+            stack.callback(_remove_opacus, GradSampleModule(self._net, strict=False))
             # A layer's backward hook forbids changing its output in place, as `ReLU(inplace=True)` and `out += x` do.
             # A hook on the output itself allows that, so Opacus's hooks are moved there.
             for layer in self._net.modules():
@@ -105,7 +104,7 @@ class RecordGradients:
 
     def finish_round(self) -> None:
         """Make the checks that need all of a round's batches."""
-        self._loss.require_one_division()
+        self._loss.finish_round()
         if self._not_finite and not self._finite:
             raise TrainingError(
                 "every gradient of `job.private` in this round holds NaN or infinity",
@@ -136,7 +135,11 @@ class RecordGradients:
         if self._is_checking or gradient is None:
             return
         if self._records and not self._is_in_backward:
-            raise loop_error("`fit` calls `backward` in another thread, where `job.private` cannot check its loss")
+            raise TrainerError(
+                "`job.private` cannot check the loss, because `fit` calls `backward` in another thread, or calls "
+                "`torch.autograd.backward` of an older PyTorch",
+                remedy="Call `loss.backward()` in the thread that has called `job.private`. Nothing was sent.",
+            )
         self._hooks[layer](layer, (), (gradient,))
 
     def _intercept(self, function: Any, args: Any = (), kwargs: Any = None) -> Any:
@@ -222,9 +225,11 @@ def _scaling_error(cause: str) -> TrainerError:
     )
 
 
-def _forget_activations(net: Any) -> None:
-    """Delete the inputs that Opacus has kept in the layers for a backward pass that never came."""
-    for layer in net.modules():
+def _remove_opacus(wrapper: Any) -> None:
+    """Remove Opacus's hooks and gradients from a module, and the inputs kept for a backward pass that never came."""
+    for weight in wrapper.parameters():
+        weight.grad_sample = None  # Opacus 1.5 deletes this from all weights, but gives it only to trained ones.
+    for layer in wrapper.to_standard_module().modules():
         if isinstance(vars(layer).get("activations"), list):
             del layer.activations
             vars(layer).pop("max_batch_len", None)

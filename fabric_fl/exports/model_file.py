@@ -47,11 +47,13 @@ class ModelFile:
         arrays: Its arrays by name.
         label: Its label; empty if it has none.
         others: Names of what it holds besides arrays, such as the task's record in a `.flmodel` file.
+        is_ordered: Whether programs may load its arrays by position, as Keras's `set_weights` does.
     """
 
     arrays: Readers
     label: Mapping[str, Any]
     others: tuple[str, ...] = ()
+    is_ordered: bool = False
 
 
 def weights_file(path: Path) -> Path | None:
@@ -105,7 +107,7 @@ def open_model_file(path: Path) -> Iterator[ModelFile]:
             archive = stack.enter_context(zipfile.ZipFile(file))
             label = _label_with_proof(json.loads(archive.comment) if archive.comment.startswith(b"{") else {}, path)
             if path.suffix == NPZ:
-                yield ModelFile(read_npz(archive), label)
+                yield ModelFile(read_npz(archive), label, is_ordered=True)
             else:
                 arrays, _ = read_safetensors(stack.enter_context(open_member(archive, _IN_FLMODEL)))
                 yield ModelFile(arrays, label, tuple(name for name in archive.namelist() if name != _IN_FLMODEL))

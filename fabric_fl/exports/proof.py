@@ -19,8 +19,7 @@ import numpy as np
 from fabric_fl.aggregation import BlobError, Layout, ModelBlob
 from fabric_fl.aggregation.codec import model_header
 from fabric_fl.aggregation.tensors import Array, is_variance, storable_name, without_index
-from fabric_fl.exports.model_file import PROOF_LIMIT
-from fabric_fl.learning.models.array_files import Readers
+from fabric_fl.exports.model_file import PROOF_LIMIT, ModelFile
 from fabric_fl.ledger.receipts import Receipt, ReceiptError
 
 _VERSION = 1
@@ -82,17 +81,20 @@ class Proof:
         except (AttributeError, BlobError, KeyError, OverflowError, RecursionError, TypeError, ValueError) as error:
             raise ReceiptError("the proof is damaged") from error
 
-    def covered(self, arrays: Readers, digest: str) -> list[str]:
+    def covered(self, file: ModelFile, digest: str) -> list[str]:
         """Return the names of a file's arrays that make up the model with this digest.
 
         Raises:
-            ReceiptError: The file lacks one of the model's arrays, or has other values.
+            ReceiptError: The file lacks one of the model's arrays, has other values, or has them in an order that
+                would load another model.
             ValueError: The file is damaged.
         """
-        names = _names_in_file(self.layout.names, arrays)
+        names = _names_in_file(self.layout.names, file.arrays)
+        if file.is_ordered and names != list(filter(set(names).__contains__, file.arrays)):
+            raise ReceiptError("its arrays are in another order than the committed ones")
         rebuilt = hashlib.sha256(model_header(self.layout).encode())
         for name, committed, shape in zip(names, self.layout.names, self.layout.shapes, strict=True):
-            values = _as_float32(arrays[name]())
+            values = _as_float32(file.arrays[name]())
             if values is None or values.shape != shape:
                 raise ReceiptError(f"its array {name} has another type or shape than the committed one")
             rebuilt.update(self._with_negatives(committed, values.reshape(-1)).view(np.uint8).data)

@@ -86,7 +86,7 @@ def _verify(
             raise ReceiptError(f"its proof is for a model of the task {model.task}, not {task}")
         if [file.label.get(key) for key in (TASK, NUMBER, DIGEST)] != [model.task, str(model.j), model.digest]:
             raise ReceiptError(f"its proof is for model {model.j} of {model.task}, but its label names another")
-        covered = proof.covered(file.arrays, model.digest)
+        covered = proof.covered(file, model.digest)
     uncovered = tuple(sorted(file.arrays.keys() - covered))
     return ModelVerification("", endorsed, roots, tuple(covered), uncovered, (*file.others, *beside))
 

@@ -120,7 +120,7 @@ def _add_proof(label: dict[str, str], file: Path, model: CommittedModel, receipt
     try:
         receipt.check()
         with open_model_file(file) as opened:
-            proof.covered(opened.arrays, model.digest)
+            proof.covered(opened, model.digest)
     except (FabricFLError, ValueError) as error:
         return error.message if isinstance(error, FabricFLError) else str(error)
     if len(text := proof.to_text()) > PROOF_LIMIT:

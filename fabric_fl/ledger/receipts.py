@@ -23,8 +23,8 @@ from fabric_protos.peer import proposal_pb2, proposal_response_pb2
 from fabric_fl._text import count_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.newer_fields import without_newer_fields
-from fabric_fl.ledger.transport import parsed
-from fl_chaincode.records import Model
+from fabric_fl.ledger.transport import contract_refusal_in, parsed
+from fl_chaincode.records import Consortium, Model
 from hlf import protoutil
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.policies import SignedData
@@ -36,8 +36,8 @@ from hlf.identity import CERTIFICATE_ERRORS
 from hlf.msp import MSP, MSPManager
 
 _QUERY = "models:Read"
-_TIMEOUT_S = 10.0  # for one peer's answer
-_GRACE_S = 1.0  # for the other peers, once a majority has answered
+PEER_TIMEOUT_S = 10.0  # for one peer's answer
+_GRACE_S = 0.25  # for the other peers, once a majority has answered
 _PATIENCE_S = 2.0  # A peer may not have the block of the model's commit yet.
 _PAUSE_S = 0.25
 
@@ -120,9 +120,10 @@ class Receipt:
         signed = (SignedData(self.response + peer, peer, signature) for peer, signature in self.endorsements)
         identities = SignatureCache(msps).valid_identities(signed)
         signers = {each.msp_id: msps[each.msp_id].chain(each)[-1] for each in identities if each.role == "peer"}
-        if 2 * len(signers) <= len(self.roots):
+        count = len(set(signers.values()))  # The list of members is not signed, so one root could claim several IDs.
+        if 2 * count <= len(self.roots):
             members = count_of(len(self.roots), "member")
-            raise ReceiptError(f"the receipt has valid signatures of {len(signers)} of {members}, which is no majority")
+            raise ReceiptError(f"the receipt has valid signatures of {count} of {members}, which is no majority")
         try:
             query = protoutil.unpack_proposal(self.proposal)
             payload = protoutil.unmarshal(proposal_response_pb2.ProposalResponsePayload, self.response)
@@ -147,7 +148,7 @@ class Receipt:
             raise ReceiptError("the receipt's certificates are damaged") from error
 
 
-def request_receipt(network: Network, chaincode: str, task: str, number: int, consortium: Collection[str]) -> Receipt:
+def request_receipt(network: Network, chaincode: str, task: str, number: int) -> Receipt:
     """Ask every member's peer to sign a model's record, and return the receipt. Nothing is written to the ledger.
 
     Args:
@@ -155,22 +156,23 @@ def request_receipt(network: Network, chaincode: str, task: str, number: int, co
         chaincode: Name of the contract.
         task: ID of the task.
         number: The model's number in its task.
-        consortium: MSP IDs of the consortium. On a shared channel, other organisations do not run the contract.
 
     Raises:
         ReceiptError: No majority of the members' peers has given the same answer.
         GatewayError: The organisation's own peer does not answer.
     """
-    members = _members_with_peers(network, consortium)
+    answer = network.contract("cscc").evaluate_locally("GetChannelConfig", network.name)
+    config = ChannelConfig.from_config(network.name, protoutil.unmarshal(configtx_pb2.Config, answer))
+    members = members_with_peers(config, _consortium(network, chaincode))
     proposal = network.contract(chaincode).new_proposal(_QUERY, task, str(number))
     deadline = time.monotonic() + _PATIENCE_S
     while True:
-        answers = _ask_each(proposal, members)
+        answers, unreachable = _ask_each(proposal, members)
         votes = Counter(answer.response_payload_bytes for answer in answers.values())
         response, count = votes.most_common(1)[0] if votes else (b"", 0)
         if 2 * count > len(members):
             break
-        if time.monotonic() > deadline:
+        if 2 * unreachable >= len(members) or time.monotonic() > deadline:
             raise ReceiptError(
                 f"the peers of only {count} of {count_of(len(members), 'member')} have signed its record"
             )
@@ -185,24 +187,42 @@ def request_receipt(network: Network, chaincode: str, task: str, number: int, co
     )
 
 
-def _members_with_peers(network: Network, consortium: Collection[str]) -> dict[str, MSP]:
-    """Return the MSPs of the consortium's members on the channel, without guests, who have no Endorsement policy."""
-    answer = network.contract("cscc").evaluate_locally("GetChannelConfig", network.name)
-    config = ChannelConfig.from_config(network.name, protoutil.unmarshal(configtx_pb2.Config, answer))
+def members_with_peers(config: ChannelConfig, consortium: Collection[str]) -> dict[str, MSP]:
+    """Return the MSPs of the consortium's members on the channel, without guests, who have no Endorsement policy.
+
+    On a shared channel, organisations outside the `consortium` do not run the contract.
+    """
     hosts = [
         each for each in config.organizations if f"{config.organization_path(each)}/Endorsement" in config.policies
     ]
     return {msp_id: config.msps[msp_id] for msp_id in [each for each in hosts if each in consortium] or hosts}
 
 
-def _ask_each(proposal: Proposal, members: Collection[str]) -> dict[str, protoutil.UnpackedTransaction]:
-    """Return the members' responses by MSP ID. They are asked separately, so that a failed peer costs only its own."""
+def _consortium(network: Network, chaincode: str) -> Collection[str]:
+    """Return the MSP IDs of the consortium; none if its list has not been written yet. The call is not retried."""
+    try:
+        answer = network.contract(chaincode).evaluate("consortium:Read")
+    except GatewayError as error:
+        if contract_refusal_in(error) is None:
+            raise
+        return ()
+    return parsed(lambda value: Consortium.from_json(without_newer_fields(Consortium, value)), answer).organisations
+
+
+def _ask_each(proposal: Proposal, members: Collection[str]) -> tuple[dict[str, protoutil.UnpackedTransaction], int]:
+    """Return the members' responses by MSP ID, and how many members could not be reached.
+
+    They are asked separately, so that one failed peer does not cost the others' signatures.
+    """
     answers: dict[str, protoutil.UnpackedTransaction] = {}
+    unreachable: list[str] = []
 
     def ask(msp_id: str) -> None:
         try:
-            prepared = proposal.endorse(timeout=_TIMEOUT_S, organizations=[msp_id]).get_bytes()
-        except GatewayError:
+            prepared = proposal.endorse(timeout=PEER_TIMEOUT_S, organizations=[msp_id]).get_bytes()
+        except GatewayError as error:
+            if contract_refusal_in(error) is None:
+                unreachable.append(msp_id)
             return
         envelope = protoutil.unpack_envelope(gateway_pb2.PreparedTransaction.FromString(prepared).envelope)
         answers[msp_id] = protoutil.unpack_transaction(envelope.payload.data)
@@ -215,7 +235,7 @@ def _ask_each(proposal: Proposal, members: Collection[str]) -> dict[str, protout
             if 2 * len(answers) > len(members):
                 break
         wait(calls, _GRACE_S)
-        return dict(answers)
+        return dict(answers), len(unreachable)
     finally:
         pool.shutdown(wait=all(call.done() for call in calls))
 

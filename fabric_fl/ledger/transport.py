@@ -157,7 +157,7 @@ class ContractCalls:
             try:
                 answer = call(*args)
             except GatewayError as error:
-                refused = _contract_refusal_in(error)
+                refused = contract_refusal_in(error)
                 self.has_answered |= refused is not None
                 if refused is not None and DISAGREEMENT not in error.message:
                     self._note_answer()
@@ -228,7 +228,7 @@ def parsed(read: Callable[[Any], T], data: bytes) -> T:
         raise LedgerFormatError(f"a field of the answer is missing or of another kind: {error}") from error
 
 
-def _contract_refusal_in(error: GatewayError) -> LedgerRefused | None:
+def contract_refusal_in(error: GatewayError) -> LedgerRefused | None:
     """Return the contract's rejection from a gateway error's details as `LedgerRefused`, or None if there is none."""
     for detail in error.details:
         refusal = parse_refusal(detail.message)

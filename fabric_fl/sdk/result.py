@@ -27,6 +27,7 @@ from fabric_fl.reporting.score_findings import IdleRounds, score_findings
 from fabric_fl.sdk.display import PrintableTable
 from fabric_fl.sdk.errors import UnknownNameError
 from fabric_fl.sdk.history import History
+from fabric_fl.sdk.lazy_receipt import LazyReceipt
 from fabric_fl.sdk.native_model import module_builder
 from fl_chaincode.records import Opening
 
@@ -144,13 +145,16 @@ class Result:
     history: History
     _build: Callable[[], Any] = field(compare=False)
     problems: tuple[TaskProblem, ...] = ()
-    _receipt: Receipt | str = field(default="the peers were not asked for one", compare=False)  # or why there is none
+    _receipt: LazyReceipt | None = field(default=None, compare=False)
 
     @classmethod
-    def read(cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any]) -> Result:
+    def read(
+        cls, ledger: FLLedger, model: CommittedModel, build: Callable[[], Any], receipt: LazyReceipt | None = None
+    ) -> Result:
         """Build the `Result` for a committed model, reading its task's scores and round history from the ledger.
 
         `build` is a function that returns the model as a native object, such as a Keras model or a `torch.nn.Module`.
+        Without a `receipt`, `save` writes no proof.
         """
         ledger = ledger.tolerant()
         task, board = model.task, ledger.scores(model.task.id)
@@ -164,7 +168,7 @@ class Result:
         evidence.read(models, settled, openings)
         scores = _read_scores(ledger, task, board, openings)
         problems = _with_names(task_problems(evidence), ledger)
-        return cls(model, scores, History(rows, task), build, problems, _receipt_or_reason(ledger, model))
+        return cls(model, scores, History(rows, task), build, problems, receipt)
 
     @classmethod
     def of_model_only(cls, model: CommittedModel, build: Callable[[], Any]) -> Result:
@@ -200,7 +204,7 @@ class Result:
     def save(self, path: str | Path) -> Path:
         """Write the last committed model to a file, with a proof that `fabric-fl models verify` checks offline.
 
-        It needs no connection. If the file cannot carry a proof, it is still written, with a warning.
+        It also works after the connection is closed. A file that gets no proof is still written, with a warning.
 
         Args:
             path: A name that ends in `.safetensors` or `.npz`, or in another extension that the task exports.
@@ -213,9 +217,9 @@ class Result:
         from fabric_fl.exports.writing import save
 
         def receipt() -> Receipt:
-            if isinstance(self._receipt, str):
-                raise ReceiptError(self._receipt)
-            return self._receipt
+            if self._receipt is None:
+                raise ReceiptError("this result was read without one")
+            return self._receipt.get()
 
         return save(Path(path), self.committed, self._build, receipt)
 
@@ -233,14 +237,6 @@ class Result:
     def __repr__(self) -> str:
         lost = f", left_out={self.left_out}" if self.left_out else ""
         return f"Result({self.committed.task.id!r}, number={self.number}, digest={self.digest[:12]}…{lost})"
-
-
-def _receipt_or_reason(ledger: FLLedger, model: CommittedModel) -> Receipt | str:
-    """Return a model's receipt, or why there is none. It is asked for now, because `save` may follow the connection."""
-    try:
-        return ledger.receipt(model.task.id, model.number)
-    except FabricFLError as error:
-        return error.message
 
 
 def _from_task(model: CommittedModel) -> Any:

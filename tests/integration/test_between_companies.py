@@ -145,6 +145,9 @@ def test_all_five_train_are_paid_and_audit_and_the_line_shows_no_blob(
             answer = json.loads(company.shell(f"fabric-fl audit verify {task}.tar --format json").stdout)
             assert answer["holds"], answer["findings"]
             assert sum(round_["identical"] is True for round_ in answer["rounds"]) == recomputed
+    companies["org5"].shell("fabric-fl models export scored --out scored.npz --profile .network/org5")
+    verdict = json.loads(companies["org5"].shell("fabric-fl models verify scored.npz --format json").stdout)
+    assert sorted(verdict["roots"]) == MSP_IDS[:3], "a guest gets a proof, in which guests do not count"
     assert sum(org1.query("tokens:BalanceOf", guest)["balance"] for guest in MSP_IDS[3:]) > 0
     assert "CONNECT node.org2.example:7053" in (hosts["proxy"].folder / "proxy.log").read_text()
     log = companies["org3"].shell("fabric-fl network logs blobs-org3 --lines 1000").stdout

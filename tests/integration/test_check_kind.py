@@ -28,6 +28,7 @@ COLUMNS = {
 }
 USED = {"columns": ["age", "treated"]}
 PREDICTS = ["train", "results", "predict", "export file", "replay"]
+ARRAYS = ["export arrays", "export npz"]
 REPORTS = ["train", "results", "replay"]
 ANALYSES = {
     "linear": ("days", USED, PREDICTS),
@@ -121,7 +122,7 @@ def test_a_masked_network_passes_with_its_counts_and_its_benefit(tmp_path):
 
     assert passed == {
         "counts": ["train", "replay"],
-        "numpy-mlp": ["train", "predict", "export file", "export keras", "replay"],
+        "numpy-mlp": ["train", "predict", "export file", "export keras", *ARRAYS, "replay"],
         "worth": REPORTS,
     }
 
@@ -130,7 +131,8 @@ def test_a_masked_network_passes_with_its_counts_and_its_benefit(tmp_path):
 def test_keras_passes(tmp_path):
     passed = check_on_tables(tmp_path, {"kind": "keras", "hidden": 2}, "died", 0.2)
 
-    assert passed["keras"] == ["train", "predict", "module", "export file", "export keras", "export tff", "replay"]
+    exports = ["export file", "export keras", *ARRAYS, "export tff"]
+    assert passed["keras"] == ["train", "predict", "module", *exports, "replay"]
 
 
 def test_weights_pass():
@@ -141,7 +143,7 @@ def test_weights_pass():
 
     passed = check_kind(fl.weights_of(models["North"]), arrays(), model=models, fit=fit)
 
-    assert passed == {"weights": ["train", "module", "export arrays", "replay"]}
+    assert passed == {"weights": ["train", "module", *ARRAYS, "replay"]}
 
 
 @pytest.fixture

@@ -1,10 +1,12 @@
 """A saved model carries a proof, which `fabric-fl models verify` checks without a network."""
 
+import gc
 import hashlib
 import json
 import pickle
 import random
 import re
+import threading
 import zipfile
 from dataclasses import replace
 from pathlib import Path
@@ -12,6 +14,8 @@ from pathlib import Path
 import numpy as np
 import pytest
 from click.testing import CliRunner
+from cryptography.hazmat.primitives.serialization import Encoding
+from devnet_ledgers import organizations
 from fabric_protos.gateway import gateway_pb2
 from safetensors import safe_open
 from safetensors.numpy import load_file, save_file
@@ -19,11 +23,12 @@ from safetensors.numpy import load_file, save_file
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.cli import main
+from fabric_fl.exports.model_file import ModelFile
 from fabric_fl.exports.proof import Proof
 from fabric_fl.exports.verification import verify_model
 from fabric_fl.learning import Export, SavedModel, describe_mlp
 from fabric_fl.learning.registry import KINDS
-from fabric_fl.ledger import receipts
+from fabric_fl.ledger import FLLedger, receipts
 from fabric_fl.ledger.receipts import ReceiptError
 from hlf import protoutil
 from hlf.gateway import EndorseError, connect
@@ -174,6 +179,28 @@ def test_swapped_reshaped_missing_or_ambiguous_arrays_fail(saved, change, compla
     assert complaint in failure(rewritten(saved, change(load_file(saved))))
 
 
+def test_an_npz_file_fails_if_loading_by_position_would_swap_its_arrays(results, tmp_path):
+    file = results["study"].save(tmp_path / "model.npz")
+    with zipfile.ZipFile(file) as archive:
+        comment, (query, value, bias) = archive.comment, [(name, archive.read(name)) for name in archive.namelist()]
+    with zipfile.ZipFile(file, "w") as archive:
+        archive.comment = comment
+        for name, content in (value, query, bias):
+            archive.writestr(name, content)
+
+    assert "in another order" in failure(file)
+
+
+def test_a_model_with_its_arrays_in_another_order_is_saved_in_the_committed_one(network, tmp_path):
+    network["North"].create_task("reversed", fl.weights_of(MODEL), rounds=1, config={"rate": 1}, trainers=["North"])
+    result = network.train("reversed", {"North": DATA["North"]}, model=dict(reversed(MODEL.items())), fit=fit)
+
+    file = result.save(tmp_path / "model.npz")
+
+    assert verify_model(file).covered == tuple(MODEL)
+    assert [array.max() for array in LOADERS[".npz"](file).values()] == [1, 2, 1]
+
+
 def test_a_model_of_another_task_fails(results, saved, tmp_path):
     other = results["unpublished"].save(tmp_path / "other.safetensors")
 
@@ -207,11 +234,26 @@ def test_signatures_of_clients_do_not_count(network, saved):
     assert "0 of 3 members" in failure(forged)
 
 
+def test_one_root_under_several_msp_ids_is_one_signer(saved):
+    receipt, (org1, *_) = receipt_of(saved), organizations()
+    root = org1.ca.certificate.public_bytes(Encoding.PEM).decode()
+    peers = [replace(org1.node, identity=replace(org1.node.identity, msp_id=msp_id)) for msp_id in receipt.roots]
+    signed = [protoutil.endorse(receipt.response, peer) for peer in peers]
+
+    forged = with_receipt(
+        saved,
+        roots=dict.fromkeys(receipt.roots, root),
+        endorsements=tuple((each.endorser, each.signature) for each in signed),
+    )
+
+    assert "1 of 3 members" in failure(forged)
+
+
 def test_the_answer_to_another_query_is_no_receipt(network, saved):
     genuine = receipt_of(saved).proposal
     with connect(ConnectionProfile.load(network["North"].profile)) as gateway:
         query = gateway.network("fl").contract("fl").new_proposal("models:Latest", "study")
-        answers = list(receipts._ask_each(query, receipt_of(saved).roots).values())
+        answers = list(receipts._ask_each(query, receipt_of(saved).roots)[0].values())
     signed = tuple((each.endorser, each.signature) for answer in answers for each in answer.endorsements)
 
     for proposal in (genuine, gateway_pb2.ProposedTransaction.FromString(query.get_bytes()).proposal.proposal_bytes):
@@ -244,7 +286,7 @@ def without_peers(monkeypatch, *silent):
         return endorse(self, timeout=timeout, organizations=organizations)
 
     monkeypatch.setattr(Proposal, "endorse", endorse_unless_silent)
-    monkeypatch.setattr(receipts, "_PATIENCE_S", 0)
+    monkeypatch.setattr(receipts, "_PATIENCE_S", 1e6)  # It is only for peers that lag behind.
 
 
 def test_a_majority_of_peers_is_enough(network, results, tmp_path, monkeypatch):
@@ -265,15 +307,71 @@ def test_without_a_majority_the_model_is_written_with_a_warning(network, results
     assert "carries no proof" in failure(file)
 
 
+def test_a_peer_that_lags_behind_is_asked_again(network, results, monkeypatch):
+    endorse, lagging = Proposal.endorse, {"Org2MSP", "Org3MSP"}
+    with connect(ConnectionProfile.load(network["North"].profile)) as gateway:
+        too_new = gateway.network("fl").contract("fl").new_proposal("models:Read", "study", "3")
+
+        def refuse_once(self, *, timeout=None, organizations=()):
+            is_lagging = organizations[0] in lagging
+            lagging.discard(organizations[0])
+            return endorse(too_new if is_lagging else self, timeout=timeout, organizations=organizations)
+
+        monkeypatch.setattr(Proposal, "endorse", refuse_once)
+        monkeypatch.setattr(receipts, "_PATIENCE_S", 60)
+
+        assert network["North"].ledger.receipt("study", 2).check().model.j == 2
+
+
+def test_peers_are_asked_once_and_only_for_a_result_that_outlives_its_connection(
+    network, results, tmp_path, monkeypatch
+):
+    asked, receipt = [], FLLedger.receipt
+    monkeypatch.setattr(FLLedger, "receipt", lambda self, *model: asked.append(model) or receipt(self, *model))
+    monkeypatch.setattr("fabric_fl.participant.CLOSING_S", 60)
+
+    with fl.connect(network["East"].profile) as me:
+        me.result("unpublished")
+        kept = [me.result("study"), me.result("study")]
+        gc.collect()
+        assert asked == []
+
+    assert [verify_model(result.save(tmp_path / "model.npz")).failure for result in kept] == ["", ""]
+    assert asked == [("study", 2)]
+
+
+def test_silent_peers_do_not_keep_a_connection_from_closing(network, results, tmp_path, monkeypatch, caplog):
+    released = threading.Event()
+
+    def hang(*_, **__):
+        released.wait()
+        raise EndorseError("the peer does not answer")
+
+    monkeypatch.setattr(Proposal, "endorse", hang)
+    monkeypatch.setattr("fabric_fl.participant.CLOSING_S", 0.1)
+    try:
+        with fl.connect(network["East"].profile) as me:
+            result = me.result("study")
+        file = result.save(tmp_path / "model.npz")
+    finally:
+        released.set()
+
+    assert "model.npz carries no proof, because" in caplog.text
+    assert LOADERS[".npz"](file)["value"].max() == 5
+
+
 def test_a_variance_that_is_saved_as_zero_verifies_but_no_other_value_does(saved):
+    def file_with(values):
+        return ModelFile({"bn.running_var": lambda: np.float32(values)}, {})
+
     model = ModelBlob(Tensors.in_order([("bn.running_var", np.float32([1, -1e-7, -0.0]))]))
     proof, committed = Proof.from_text(Proof.of(model, receipt_of(saved)).to_text()), digest(encode(model))
 
-    assert proof.covered({"bn.running_var": lambda: np.float32([1, 0, 0])}, committed) == ["bn.running_var"]
+    assert proof.covered(file_with([1, 0, 0]), committed) == ["bn.running_var"]
     hiding = replace(proof, negatives={"000:bn.running_var": [(0, 1.0), *proof.negatives["000:bn.running_var"]]})
     for each, values in ((proof, [1, 5, 0]), (hiding, [0, 0, 0])):
         with pytest.raises(ReceiptError, match="other values"):
-            each.covered({"bn.running_var": lambda values=values: np.float32(values)}, committed)
+            each.covered(file_with(values), committed)
 
 
 def test_local_arrays_and_counters_are_saved_in_order_with_a_warning_and_are_not_covered(network, tmp_path, caplog):

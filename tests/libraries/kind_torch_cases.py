@@ -16,4 +16,5 @@ def test_torch_passes():
     with allowing(FACTORY):
         passed = check_kind(model | {"loss": "mean_squared_error"}, data, allow=[FACTORY])
 
-    assert passed == {"torch": ["train", "module", "export file", "export torch", "export onnx", "replay"]}
+    exports = [f"export {name}" for name in ("file", "torch", "onnx", "arrays", "npz")]
+    assert passed == {"torch": ["train", "module", *exports, "replay"]}

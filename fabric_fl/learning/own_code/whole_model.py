@@ -33,7 +33,8 @@ class WholeModel:
     Attributes:
         model: The object.
         parts: All of its arrays, in its library's order.
-        committed: The task's name and the values of each array that the task holds, by its place in `parts`.
+        committed: The task's name and the values of each array that the task holds, by its place in `parts`, in
+            the task's order.
         is_keras: Whether the object is a Keras model.
     """
 
@@ -48,10 +49,16 @@ class WholeModel:
         return hasattr(self.model, "save_pretrained") and hasattr(self.model, "state_dict")
 
     def arrays(self) -> dict[str, Array]:
-        """Return all arrays by name. A committed one has the task's name, if the object names it otherwise."""
+        """Return all arrays by name. A committed one has the task's name, if the object names it otherwise.
+
+        The committed ones have the task's order, which a proof requires of an npz file. Only a Keras model keeps its
+        own, because it loads its arrays by position.
+        """
         self._warn_of_local_arrays()
         taken, arrays = {name for name, _ in self.committed.values()}, {}
-        for place, part in enumerate(self.parts):
+        moved = {} if self.is_keras else dict(zip(sorted(self.committed), self.committed, strict=True))
+        for place in (moved.get(slot, slot) for slot in range(len(self.parts))):
+            part = self.parts[place]
             own = part.plain_name
             if place in self.committed:
                 name, values = self.committed[place]
@@ -98,8 +105,8 @@ def whole_model(task: Task, model: ModelBlob, build: Callable[[], Any]) -> Whole
             weights.arrange(model.layout, architecture)
             places = dict(zip(weights.sent_places, committed.items(), strict=True))
         else:  # A task that describes its module uses the module's names, but its adapters are merged.
-            names = (storable_name(part.name) for part in weights.parts)
-            places = {place: (name, committed[name]) for place, name in enumerate(names) if name in committed}
+            known = {storable_name(part.name): place for place, part in enumerate(weights.parts)}
+            places = {known[name]: (name, array) for name, array in committed.items() if name in known}
     except ModelError:
         parts = [Part(name, array, Role.TRAINED) for name, array in committed.items()]
         return WholeModel(committed, parts, dict(enumerate(committed.items())))

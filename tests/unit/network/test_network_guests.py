@@ -11,6 +11,7 @@ from fabric_protos.common import common_pb2, policies_pb2
 from fabric_protos.msp import msp_config_pb2
 from signed_chains import SignedChain
 
+from fabric_fl.ledger.receipts import members_with_peers
 from fabric_fl.network import Consortium, ConsortiumError, Guest
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.fabric import configupdate
@@ -81,6 +82,11 @@ def chain():
         made.configure(configupdate.dismiss("Org3MSP"))
         made.configure(configupdate.keeping_guests_out(configupdate.admit_guest("Org3MSP", described), "majority"))
         yield made
+
+
+@pytest.mark.parametrize("consortium", [(), ("Org1MSP", "Org2MSP"), ("Org1MSP", "Org2MSP", "Org3MSP")])
+def test_a_guest_is_not_asked_for_a_models_receipt_even_if_it_is_in_the_consortium(chain, consortium):
+    assert sorted(members_with_peers(chain.config, consortium)) == ["Org1MSP", "Org2MSP"]
 
 
 @pytest.mark.parametrize(

@@ -159,9 +159,14 @@ def test_tasks_that_own_code_cannot_honour_are_rejected(tmp_path):
         OwnTask(tmp_path, LINE, privacy={"epsilon": 3})
     with pytest.raises(ModelError, match=r"job\.penalty"):
         OwnTask(tmp_path, LINE, training={"algorithm": "fedprox"}).trainer(DATA, model=LINE, fit=step)
+
+
+def test_an_evaluate_that_omits_the_metric_of_stop_gets_a_warning(tmp_path, caplog):
     stopping = OwnTask(tmp_path, LINE, stop={"metric": "dice", "direction": "max", "patience": 2})
-    with pytest.raises(TrainerError, match="stops by dice"):
-        stopping.trainer(DATA, DATA, model=LINE, fit=step, evaluate=loss)
+
+    stopping.trainer(DATA, DATA, model=LINE, fit=step, evaluate=loss)
+
+    assert "does not return. The task stops by dice, so the other validators' figures decide" in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -16,7 +16,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import waits
 from fabric_fl.reporting.contributions import Contributions
-from fabric_fl.reporting.history import history_rows, metrics_of_row
+from fabric_fl.reporting.history import history_rows, metrics_of_row, single_site_metrics
 from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import baseline_metrics, curve_metric, terms_of
 from fabric_fl.tasks.taskgroup import name_of
@@ -179,8 +179,7 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     axes: Axes
     _, axes = pyplot.subplots(figsize=(7, 3.5), layout="constrained")
     values = [metrics.median[chosen] for metrics in points.values()]
-    sites = {site for metrics in points.values() for site in metrics.measured_by(chosen)}
-    label = "median" if len(sites) > 1 else min(sites)
+    label = single_site_metrics(points.values()).get(chosen, "median")
     axes.plot(list(points), values, color="#08685a", linewidth=2.5, marker="o", markersize=4, label=label)
     lowest, highest = zip(*(metrics.range(chosen) for metrics in points.values()), strict=True)
     if lowest != highest:

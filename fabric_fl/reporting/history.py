@@ -75,6 +75,15 @@ class RoundMetrics:
         return [(own.metrics[name], own.examples or 0) for own in self.validators.values() if name in own.metrics]
 
 
+def single_site_metrics(measured: Iterable[RoundMetrics]) -> dict[str, str]:
+    """Return the metrics that only one validator has measured in these rounds, each with that validator."""
+    sites: dict[str, set[str]] = defaultdict(set)
+    for metrics in measured:
+        for name in metrics.median:
+            sites[name].update(metrics.measured_by(name))
+    return {name: min(validators) for name, validators in sites.items() if len(validators) == 1}
+
+
 def round_metrics(settlements: Iterable[Settlement], openings: Iterable[Opening]) -> dict[int, RoundMetrics]:
     """Return the metrics that validators measured, by round number, for the rounds that have been paid and have any.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
@@ -117,7 +117,8 @@ class History(PrintableTable, list[dict[str, Any]]):
 
     def _cells(self) -> tuple[Sequence[str], Sequence[Sequence[str]]]:
         last, rounding = ("trainers", "digest"), Rounding.of(self._task, map(metrics_of_row, self))
-        rows = [_history_cells(row, rounding) for row in self]
+        published = {name for row in self for name in metrics_of_row(row).median}
+        rows = [_history_cells(row, rounding, published) for row in self]
         headings = [*dict.fromkeys(("model", "round", *(name for row in rows for name in row if name not in last)))]
         return [*headings, *last], [[row.get(name, "-") for name in (*headings, *last)] for row in rows]
 
@@ -149,11 +150,14 @@ def _who_measured(measured: Sequence[RoundMetrics]) -> Iterator[str]:
             yield f"{name} is without {listed(without)}, which gave no such figure{when}."
 
 
-def _history_cells(row: Mapping[str, Any], rounding: Rounding) -> dict[str, str]:
-    """Format one round of a task's history as text cells, with each metric's value and its range over validators."""
+def _history_cells(row: Mapping[str, Any], rounding: Rounding, published: Collection[str]) -> dict[str, str]:
+    """Format one round of a task's history as text cells, with each metric's value and its range over validators.
+
+    A local figure is marked if other rows of its column are `published`.
+    """
     measured = metrics_of_row(row)
     cells = {
-        name: metric_text(value) if isinstance(value, float) else str(value)
+        name: metric_text(value) + " (local)" * (name in published) if isinstance(value, float) else str(value)
         for name, value in row.items()
         if not isinstance(value, Mapping)
     }

@@ -68,6 +68,11 @@ class Plot:
     guess_name: str = "simplest guess"
     precision: str = ""
 
+    @property
+    def has_median(self) -> bool:
+        """Whether one of the lines is the validators' median."""
+        return any(line.style == "median" for line in self.lines)
+
 
 @dataclass(frozen=True)
 class Sparkline:
@@ -98,6 +103,8 @@ def plots(
 ) -> list[Plot]:
     """Return a line chart over rounds for each metric, with a line for each validator and one for their median.
 
+    A metric that only one validator has measured has no median.
+
     Args:
         measured: The metrics that the validators measured, by round.
         guesses: Each metric's value for a model that always predicts the same, drawn as a baseline.
@@ -108,7 +115,9 @@ def plots(
     overall, digits = _median_curves(measured), _decimals_for_metrics(measured)
     charts = []
     for metric in _metrics_in_display_order(overall, first_metric):
-        curves = {"": overall[metric], **_validator_curves(measured, metric)}
+        curves = _validator_curves(measured, metric)
+        if len(curves) != 1:
+            curves = {"": overall[metric], **curves}
         charts.append(_line_chart(metric, curves, guesses.get(metric), digits, order, dict.fromkeys(curves, rounding)))
     return charts
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -12,7 +13,9 @@ from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.waiting import waits_or_stop
+from fabric_fl.reporting.history import round_metrics, single_site_metrics
 from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
@@ -21,12 +24,14 @@ from fabric_fl.web.frame import Pages, paging_position
 from fabric_fl.web.queries.findings import recent_findings
 from fabric_fl.web.queries.measurements import measurements, rounding_of
 from fabric_fl.web.queries.questions import times_of
+from fabric_fl.web.queries.records import records_under
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.views.final_report import ClosingReport, closing_report
 from fabric_fl.web.views.payment import payment_page
 from fabric_fl.web.views.training import Checks, Earnings, checks, earnings, rounds_shown
 from fl_chaincode.caller import Caller
+from fl_chaincode.records import Opening, Settlement
 
 _PAID = 100
 """The most paid rounds on a page. Consecutive rounds with the same payments share a line."""
@@ -82,6 +87,8 @@ class RoundPage(Page):
     """Each organisation's actions, and the transactions."""
     rounding: Rounding
     """How the task has rounded its metrics."""
+    single_sites: Mapping[str, str]
+    """The metrics that only one validator has measured in this round, each with its MSP ID."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -188,7 +195,10 @@ def _data_page(snapshot: Snapshot, request: Request) -> Page:
 
 def _round_page(snapshot: Snapshot, request: Request) -> Page:
     report = queries.round_report(snapshot, request.path_params["task"], request.path_params["number"])
-    return RoundPage(it=report, rounding=rounding_of(snapshot, report.task))
+    settled = [typed(Settlement, report.settlement)] if report.settlement else []
+    measured = round_metrics(settled, records_under(snapshot, Opening, report.task, report.number))
+    single_sites = single_site_metrics(measured.values())
+    return RoundPage(it=report, rounding=rounding_of(snapshot, report.task), single_sites=single_sites)
 
 
 def _payments_page(snapshot: Snapshot, request: Request) -> Page:

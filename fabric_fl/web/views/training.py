@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.ledger.mirror import Snapshot
+from fabric_fl.reporting.history import single_site_metrics
 from fabric_fl.reporting.left_out import left_out_notes
 from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import baseline_metrics, terms_of
@@ -96,6 +97,7 @@ class Checks:
         checkers: Each organisation that was a validator in a round that made a model, or recomputed such a round.
         older: The value of `before` for the earlier rounds; None if there are none.
         rounding: How the task has rounded its metrics.
+        single_sites: The metrics that only one validator has measured, each with its MSP ID.
     """
 
     task: str
@@ -104,6 +106,7 @@ class Checks:
     checkers: tuple[Checker, ...]
     older: int | None
     rounding: Rounding
+    single_sites: Mapping[str, str]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -233,6 +236,6 @@ def checks(snapshot: Snapshot, task: str, rounds: Sequence[queries.RoundLine]) -
         for msp_id in dict.fromkeys(msp_id for line in committed for msp_id in line.checks)
     )
     older = rounds[-1].number if rounds and rounds[-1].number > 1 else None
-    return Checks(
-        task, tuple(rounds), tuple(line.number for line in committed), checkers, older, rounding_of(snapshot, task)
-    )
+    numbers = tuple(line.number for line in committed)
+    single_sites = single_site_metrics(measurements(snapshot, task).values())
+    return Checks(task, tuple(rounds), numbers, checkers, older, rounding_of(snapshot, task), single_sites)

@@ -53,6 +53,14 @@ def test_history_has_each_validator_and_the_accuracy_on_all_held_out_records(une
     assert list(frame.loc[2, ["accuracy_mean", "accuracy_min"]]) == pytest.approx([pooled, own[0]], abs=1e-6)
 
 
+def test_a_local_figure_in_a_column_of_medians_is_marked(uneven):
+    unsettled = {"model": 3, "round": 3, "loss": 0.25, "trainers": ("North",), "digest": "0" * 64}
+
+    shown = str(type(uneven.history)([*uneven.history, unsettled]))
+
+    assert shown.count("(local)") == shown.count("0.2500 (local)") == 1
+
+
 def test_one_model_is_shown_at_each_organisation_with_both_means(uneven):
     right = {name: (uneven.model.predict(x)[:, 0] > 0.5) == y for name, (x, y) in HELD_OUT.items()}
     plain, pooled = np.mean([hits.mean() for hits in right.values()]), np.concatenate(list(right.values())).mean()

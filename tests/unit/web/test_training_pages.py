@@ -329,3 +329,6 @@ def test_pages_show_how_coarse_a_masked_tasks_figures_are_and_who_measured_them(
     assert "right for between 90 and 100 of 100 examples. Only one organisation measured this" in task
     assert "Accuracy , more is better; rounded, ±0.1" in task
     assert all("≈1.0" in text and "so ±0.1" in text and "1.000" not in text for text in (task, round_))
+    assert "Accuracy at North" in task
+    assert "Only North measured the accuracy." in round_
+    assert not any("median" in text.lower() for text in (task, round_))

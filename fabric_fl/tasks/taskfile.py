@@ -312,6 +312,7 @@ def _build_draft(
     notes += _check_training(spec, fields, root, initial)
     choice, usual_lengths = _read_guard(fields, spec, continued)
     spec = with_guard(spec, initial, choice, usual_lengths)
+    notes += _older_jobs_warning(spec, fields.get("training", root))
     defaults = frozenset({*spec, "guard"} - fields.keys() - taken - {"model", "config"})
     return TaskDraft(spec, initial, notes, request, defaults, uninherited, choice)
 
@@ -419,6 +420,13 @@ def _add_steps(spec: dict[str, Any], fields: Mapping[str, Field], root: Field, e
         raise place.error(f"{error.message}. {error.remedy}") from error
     if config is not None:
         spec["config"] = config
+
+
+def _older_jobs_warning(spec: Mapping[str, Any], place: Field) -> tuple[str, ...]:
+    """Return a warning if a job of 0.4.0 would ignore the task's steps. With own code or a guard, it stops."""
+    if steps_in(spec.get("config")) is None or spec.get("guard") or kind_of(spec["model"]["kind"]).own_code:
+        return ()
+    return (place.remark("a job of fabric-fl 0.4.0 or earlier ignores `steps`, and trains epochs: upgrade all jobs"),)
 
 
 def _check_training(spec: dict[str, Any], fields: Mapping[str, Field], root: Field, initial: bytes) -> tuple[str, ...]:

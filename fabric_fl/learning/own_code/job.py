@@ -105,6 +105,14 @@ def track_reads(job: Job) -> tuple[Job, set[str]]:
     return object.__new__(Watched), read
 
 
+def warn_of_ignored_steps(job: Job, read: set[str]) -> None:
+    """Warn, in a task's first round, if the task fixes the number of steps and the user's `fit` ignores it."""
+    if read.isdisjoint({"steps", "batches"}) and job.steps is not None and job.round == 1:
+        logger.warning(
+            "the task asks for %d steps in a round, but `fit` reads neither `job.batches()` nor `job.steps`", job.steps
+        )
+
+
 def warn_of_unread_share() -> None:
     """Warn that the user's `fit` did not read its training data from `job.data`, so may train on held-out examples."""
     logger.warning(

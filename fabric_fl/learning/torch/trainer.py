@@ -23,7 +23,7 @@ from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.own_code.accounting import names_of
 from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
-from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_unread_share
+from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_ignored_steps, warn_of_unread_share
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.seeding import ConstantSeedCheck, seeded
@@ -324,6 +324,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         if not self._has_warned and (misuse := penalty.misuse(len(self._data))):
             self._has_warned = True
             _log.warning("%s. %s", misuse.message, misuse.remedy)
+        warn_of_ignored_steps(job, read)
         if self._is_share and "data" not in read:
             self._is_share = False
             warn_of_unread_share()

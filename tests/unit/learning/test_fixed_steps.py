@@ -40,6 +40,28 @@ def test_a_fit_gets_the_batches_of_its_steps_or_epochs(tmp_path, training, sizes
     assert (jobs[0].steps, jobs[0].config) == (training.get("steps"), {"dropout": 0.1})
 
 
+@pytest.mark.parametrize(("read", "warnings"), [("epochs", 1), ("steps", 0), ("batches", 0)])
+def test_a_fit_that_ignores_the_steps_is_warned_once(tmp_path, caplog, read, warnings):
+    def fit(weights, job):
+        getattr(job, read)
+        return [weights[0] + 1]
+
+    OwnTask(tmp_path, WEIGHTS, training={"steps": 5}).rounds(2, np.arange(10), model=WEIGHTS, fit=fit)
+
+    assert caplog.text.count("asks for 5 steps in a round") == warnings
+
+
+def test_the_creator_is_warned_if_an_older_job_would_train_epochs_instead_of_stopping(tmp_path, caplog):
+    cases = {"masked": (describe_mlp([2, 1]), True), "guarded": (describe_mlp([2, 1]), None)}
+    notices, warned = [], []
+    with network_in_memory(tmp_path, notices) as network:
+        for task, (model, masking) in (cases | {"own": (fl.weights_of(WEIGHTS), True)}).items():
+            network["North"].create_task(task, model, training={"steps": 2}, masking=masking)
+            warned.append(" ".join([*notices, caplog.text]).count("ignores `steps`"))
+
+    assert warned == [1, 1, 1]
+
+
 @pytest.mark.parametrize("masking", [None, True])
 def test_scaffold_with_fixed_steps_follows_the_paper_although_the_sizes_differ(network, masking):
     draw, steps, rate = np.random.default_rng(0), 7, 0.05

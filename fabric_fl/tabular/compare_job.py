@@ -68,8 +68,9 @@ def compare_own_code(member: OrganisationContext, task: str, chosen: int) -> Met
     records = trainer.holdout_examples(training, model.weights)
     common = trainer.metrics_without_groups(training, model.weights, GROUPS)
     start, like = member.model(task, 0).weights, _as_in(member, model.task)
-    with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-        alone = trainer.alone(Path(folder))
+    if training.privacy is not None:
+        logger.warning("your `fit` adds the noise of %s to the local model, too, which favours the common model", task)
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder, trainer.alone(Path(folder), start) as alone:
         alone.check(training, start)
         local = train_local_model(alone, training, task, member.msp_id, start, chosen, like)
         own = alone.metrics_without_groups(training, local, GROUPS)

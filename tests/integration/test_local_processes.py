@@ -279,3 +279,12 @@ def test_workers_follow_the_settings_of_keras_also_back_to_the_default(both, req
 
     assert trained("channels_first", "mixed_float16") == [[2, 1, 1]] * 2
     assert trained("channels_last", None) == [[5, 0, 1]] * 2
+
+
+def test_the_only_trainer_gets_the_same_model_in_a_comparison(network):
+    network["East"].create_task("compared", fl.weights_of(LINE), trainers=["East"], rounds=2)
+    network.train("compared", {"East": DATA["East"]}, **own_code())
+
+    compared = network["East"].compare("compared", 2)
+
+    assert (compared.own, compared.intervals) == (compared.common, {"loss": (0, 0)})

@@ -7,6 +7,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from network_in_memory import network_in_memory
 from own_tasks import EXAMPLES, OwnTask
 from torch import nn
 from torch.utils.data import DataLoader, SubsetRandomSampler, TensorDataset
@@ -179,6 +180,23 @@ def test_a_fit_that_breaks_scaffold_is_rejected_or_in_a_described_task_warned_of
     for _ in range(2):
         trainer.train(corrected(task_of(described, algorithm="scaffold"), described.initial), described.initial, 1)
     assert caplog.text.count(said) == 1
+
+
+def test_a_comparison_gives_the_users_module_its_weights_back(tmp_path):
+    line, data = nn.Linear(4, 1), (X, X[:, :1])
+
+    def evaluate(net, held_out):
+        return nn.functional.mse_loss(net(held_out[0]), held_out[1]).item()
+
+    with network_in_memory(tmp_path, [], names=["North"]) as consortium:
+        (me := consortium["North"]).create_task("t", fl.weights_of(line), rounds=2)
+        me.train("t", data, holdout=data, model=line, fit=descent(), evaluate=evaluate)
+        trained = line.weight.tolist()
+        compared = me.compare("t", 1)
+
+    assert line.weight.tolist() == trained
+    assert compared.own == pytest.approx(compared.common, rel=1e-5)
+    assert compared.common["loss"] != pytest.approx(evaluate(line, data))
 
 
 def test_scaffold_accepts_the_tasks_fixed_steps_and_no_more(tmp_path):

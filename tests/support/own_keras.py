@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from network_in_memory import network_in_memory
 from own_tasks import OwnTask
 
 import fabric_fl as fl
@@ -54,6 +55,20 @@ class OwnKerasChecks:
         for _ in range(2):
             expected -= 0.01 * 2 * X.T @ (X @ expected - DATA[1]) / len(X)
         assert model.get_weights()[0] == pytest.approx(expected, abs=1e-5)
+
+    def test_the_only_trainer_gets_the_same_model_in_a_comparison(self, keras, tmp_path):
+        def build():
+            model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1)])
+            model.compile(keras.optimizers.SGD(0.01, momentum=0.5), "mse")
+            return model
+
+        with network_in_memory(tmp_path, [], names=["North"]) as network:
+            (me := network["North"]).create_task("t", fl.weights_of(build), rounds=2, scoring={"rule": "none"})
+            me.train("t", DATA, holdout=(X[:10], X[:10, :1]), model=build, fit=fit, evaluate=evaluate)
+            compared = me.compare("t", 2)
+
+        assert compared.own == pytest.approx(compared.common, rel=1e-5)
+        assert compared.verdict == "none"
 
     def test_trained_weights_and_statistics_are_sent_and_frozen_ones_compared(self, keras, tmp_path):
         task = OwnTask(tmp_path, pretrained(keras))

@@ -37,7 +37,8 @@ class MetricComparison:
         common: What `evaluate` returns for the common model.
         own: What `evaluate` returns for the local model.
         intervals: By metric, the 95% confidence interval of `common` minus `own`. There is none for fewer than ten
-            records, for a holdout that cannot be divided, or for a metric that some of the records cannot give.
+            records, for a holdout that cannot be divided, for a metric that some of the records cannot give, or for a
+            difference that no record changes.
     """
 
     task: str
@@ -50,11 +51,12 @@ class MetricComparison:
     @classmethod
     def of(cls, task: str, model: int, records: int | None, common: Sequence[Metrics], own: Sequence[Metrics]) -> Self:
         """Compare two models, given each one's metrics on all held-out records, and then without each group of them."""
-        intervals, groups = {}, len(common) - 1
+        intervals, groups = {}, len(common) - 1 if len(common) == len(own) else 0
         for name in common[0] if groups >= MIN_PEOPLE else ():
             pairs = zip(common, own, strict=True)
             whole, *parts = (one.get(name, math.nan) - other.get(name, math.nan) for one, other in pairs)
-            if np.isfinite([whole, *parts]).all():
+            # A difference that no record changes is not certain: `evaluate` may measure other data than it is given.
+            if np.isfinite([whole, *parts]).all() and (np.ptp(parts) > 0 or not whole):
                 margin = quantile(groups - 1) * math.sqrt((groups - 1) * float(np.var(parts)))
                 intervals[name] = whole - margin, whole + margin
         return cls(task, model, records, common[0], own[0], intervals)

@@ -106,10 +106,21 @@ def test_with_one_record_in_each_group_the_interval_of_a_mean_is_that_of_the_pai
     assert compared.intervals["loss"] == pytest.approx(expected)
 
 
+def test_an_evaluate_that_ignores_its_data_gives_no_certain_gain():
+    compared = MetricComparison.of("t", 1, 40, [{"loss": 0.3}] * 21, [{"loss": 0.4}] * 21)
+
+    assert (compared.verdict, compared.intervals) == ("few", {})
+
+
+def of_all_40(model, data):
+    return evaluate(model, (data[0].reshape(40, -1), data[1]))
+
+
 @pytest.mark.parametrize(
     ("holdout", "measure", "why"),
     [
         (records(9, 1), evaluate, "they are too few"),
+        (records(40, 1), of_all_40, "cannot be measured on parts of them"),
         (object(), lambda model, _: evaluate(model, records(40, 1)), "cannot be measured on parts of them"),
     ],
 )

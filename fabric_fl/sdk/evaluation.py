@@ -55,7 +55,7 @@ def measure(
         raise ModelError(
             f"{task.id} is a task of the kind {task.model.kind}, which has no trained model to evaluate",
             code="FL-MODEL-KIND",
-            remedy="For an analysis that predicts, use `fabric-fl models check TASK --data FILE`.",
+            remedy="For an analysis that predicts, see `fabric-fl models check --help`.",
         )
     if isinstance(data, Real) or (data is None and "client" not in options):
         raise DataError(f"the data are {data!r}", code="FL-DATA-EMPTY", remedy="Pass the records themselves.")

@@ -93,7 +93,7 @@ def paper_of(ledger: FLLedger, name: str, models: Callable[[Task], CommittedMode
         raise FabricFLError(
             f"{name} is no analysis of a table with a schema, so no paper can be written about it",
             code="FL-MODEL-KIND",
-            remedy="`fabric-fl report TASK --out FILE` writes a report on any task.",
+            remedy="`fabric-fl report TASK --out report.html` writes a report on any task.",
         )
     report = _latest_report(ledger, task, models)
     if report is None or not report.records:

@@ -273,14 +273,15 @@ def show(task: str, every: bool, profile: Path, out: Output) -> None:
     from fabric_fl.reporting.masking_notice import awaited, privacy, warnings
     from fabric_fl.reporting.problems import read_problems
     from fabric_fl.reporting.revoked import revoked_data
-    from fabric_fl.tasks.taskgroup import Question
+    from fabric_fl.tasks.taskgroup import EVALUATION, Question
 
     with open_session(profile) as session:
         question = Question(session.ledger, task)
         task, state = question.current.id, question.state
         status = session.ledger.status(task)
         groups = Weights(session.ledger, task).of(status.round)
-        best = None if kind_of(status.task.model.kind).is_analysis else best_model(session.ledger.scores(task))
+        kind = status.task.model.kind
+        best = None if kind_of(kind).is_analysis or kind == EVALUATION else best_model(session.ledger.scores(task))
         noise = privacy_sentences(session.ledger, status.task)
         pending = waits_or_stop(session.ledger, status)
         stop = next((wait for wait in pending if isinstance(wait, Stopped)), None)

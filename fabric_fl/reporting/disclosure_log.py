@@ -18,6 +18,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.masked_weights import MaskedTasks
 from fabric_fl.ledger.records import RecordVersion
 from fabric_fl.reporting.visibility import who_reads
+from fabric_fl.tasks.taskgroup import EVALUATION
 from fl_chaincode.codec import Record
 from fl_chaincode.records import (
     Budget,
@@ -188,6 +189,8 @@ def _computed(task: Task, number: int) -> str:
     """Return a phrase such as "2 sets of sums" for `number` submissions to a task: counts, sums or model updates."""
     if kind_of(task.model.kind).is_counting:
         return _count_phrase(number, "table", "of counts")
+    if task.model.kind == EVALUATION:
+        return _count_phrase(number, "update", "of zeros, which reveals nothing")
     if kind_of(task.model.kind).results:
         return _count_phrase(number, "set", "of sums")
     return _count_phrase(number, "update", "of the model, each with the number of its records")

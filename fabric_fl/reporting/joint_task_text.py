@@ -46,18 +46,24 @@ def joint_task_text(task: Mapping[str, Any]) -> JointTaskText | None:
         return None
 
 
+def evaluation_sentence(task: Mapping[str, Any]) -> str:
+    """Return a sentence that names the model which a task evaluates; "" if the task is no evaluation."""
+    text = joint_task_text(task) if task["model"]["kind"] == EVALUATION else None
+    return "" if text is None else text.work
+
+
 def _of_columns(task: Mapping[str, Any]) -> JointTaskText:
     plan = ColumnPlan.from_text(task["model"]["architecture"])
     more = len(plan.columns) - _LISTED
     columns = listed([*map(_printable, plan.columns[:_LISTED]), *[f"{more:,} more"] * (more > 0)])
-    withheld = f" A column is withheld unless at least {plan.fewest} organisations fill it." * (plan.fewest > 1)
+    withheld = f" {plan.withholding}" if plan.is_masked else ""
     return JointTaskText(
         f'me.column_statistics("{task["id"]}", data{_unmasked(task)})',
         f"The count, mean and deviation of these columns are computed: {columns}.{withheld}",
         f"Whether you have at least {plan.least} values in each column, and if so their number, their sum and the sum "
-        "of their squares.",
-        "For each column: how many organisations fill it, and the count, mean and deviation over their records. The "
-        "mean of a yes-no column shows how many people have that property, even if it is only one.",
+        f"of their squares. Also whether {(plan.least + 1) // 2} or {plan.least} of them differ from the commonest.",
+        "For each column: how many organisations fill it, and the count, mean and deviation over their records. "
+        "The difference of two columns' totals can describe few people.",
     )
 
 
@@ -69,7 +75,8 @@ def _of_evaluation(task: Mapping[str, Any]) -> JointTaskText:
     committed = f"me.model({model.task!r}, {model.number})"
     return JointTaskText(
         f'me.evaluate_everywhere("{task["id"]}", {committed}, data{named}{_unmasked(task)})',
-        f"Each evaluates model {model.number} of {_printable(model.task)} on its own records. Nobody trains.",
+        f"Each organisation evaluates model {model.number} of {_printable(model.task)} on its own records. "
+        "Nobody trains.",
         f"The model's {metrics} on your records ({precision}).",
         "How good the model is in each organisation.",
         f"all members read each organisation's metrics ({precision})",

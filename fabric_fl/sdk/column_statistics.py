@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import zip_longest
+from itertools import compress, zip_longest
 from typing import Any
 
 import numpy as np
 
+from fabric_fl._waivers import REVEALED_UPDATE, waived
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.learning import DataError, ModelDescription, TrainingTask
 from fabric_fl.learning.columns.own_totals import OwnTotals
@@ -49,7 +50,7 @@ class ColumnStatistics(PrintableTable):
         """Return data minus the common mean, divided by the common deviation unless that is 0.
 
         Args:
-            data: An array with all columns in their order, or a DataFrame with any of them.
+            data: A DataFrame with any of the columns, or an array with all that are not withheld, in their order.
 
         Returns:
             A DataFrame for one of pandas, and otherwise an array. Missing values are NaN.
@@ -60,6 +61,8 @@ class ColumnStatistics(PrintableTable):
         own, known = Columns.of(data), {name: place for place, name in enumerate(self.columns)}
         names = own.names if hasattr(data, "columns") else self.columns
         if len(names) != len(own.names):
+            names = tuple(compress(self.columns, self.count))
+        if len(names) != len(own.names):
             raise DataError(
                 f"the array has {len(own.names)} columns, and the statistics have {len(names)}",
                 code="FL-DATA-SHAPE",
@@ -69,7 +72,8 @@ class ColumnStatistics(PrintableTable):
             raise DataError(
                 f"the column {lacking[0]!r} {'is withheld' if lacking[0] in known else 'has no statistics'}",
                 code="FL-DATA-SHAPE",
-                remedy="Leave it out, or scale it by constants on which all organisations agree.",
+                remedy="Leave it out, as in `x[:, common.count > 0]` for an array. You can scale it by constants on "
+                "which all organisations agree.",
             )
         places = [known[name] for name in names]
         scaled = (own.values - self.mean[places]) / np.where(self.deviation[places] > 0, self.deviation[places], 1)
@@ -107,7 +111,8 @@ def column_statistics(
     task = call.open(usual, describe)
     if warning := rules.require_min_count(agreed_least(task), call.id):
         member.notify(warning)
-    own = OwnTotals(task.id, columns, agreed_least(task), member.private, member.notify)
+    may_reveal = not call.masking or REVEALED_UPDATE in waived(call.options.accept)
+    own = OwnTotals(task.id, columns, agreed_least(task), member.private, member.notify, may_reveal=may_reveal)
     own.rehearse()
     return ColumnStatistics(call.run(task, own))
 

@@ -87,6 +87,8 @@ class JointTask:
         if existing is not None:
             if (existing.masking is not None) != self.masking:
                 raise self.conflict("is not masked" if self.masking else "is masked")
+            if existing.masking is not None and existing.masking.v is None:  # `is_same_task` accepts an old task's.
+                raise self.conflict("has the first version of masking, which protects less and rounds no metrics")
             if not is_same_task(draft.spec, existing):
                 raise self.conflict("has other organisations or settings than your call")
             return existing

@@ -1,7 +1,8 @@
 """The trainer and the report of a task that computes the common count, mean and deviation of columns.
 
-In the first round, each organisation only says which columns it fills. The totals follow in the second round, and only
-of the columns that enough organisations fill. So the totals of a withheld column never leave an organisation.
+In the first round, each organisation only says which columns it fills, and in which enough values differ from the
+commonest one. The totals follow in the second round, and only of the columns for which enough organisations say both.
+So the totals of a withheld column never leave an organisation.
 """
 
 from __future__ import annotations
@@ -18,12 +19,16 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses import encoding
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.stats.min_cell_size import are_enough, size_flags
 from fabric_fl.learning.columns.own_totals import OwnTotals
 from fabric_fl.learning.columns.plan import ROUNDS, TOTALS, WIDTH, ColumnPlan
 from fabric_fl.learning.columns.values import FRACTION_BITS
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.privacy.keys import secret_bytes
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
+
+_FLAG_BITS = 8
+"""The first total of a column packs three counts of organisations: those that fill it, and the two `size_flags`."""
 
 
 class ColumnsTrainer:
@@ -54,10 +59,12 @@ class ColumnsTrainer:
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Return the update that makes the digits of this round's totals the next model."""
         plan, own = ColumnPlan.from_text(task.architecture), self._own(task).totals()
-        filling = [0] * len(own) if task.round < ROUNDS else [column[0] for column in _combined(plan, model)[0]]
+        agreed = [0] * len(own) if task.round < ROUNDS else [column[0] for column in _combined(plan, model)[0]]
         totals: list[int] = []
-        for organisations, column in zip(filling, own, strict=True):
-            totals += [int(column[0] > 0), *(column if organisations >= plan.fewest else (0, 0, 0))]
+        for counts, column in zip(agreed, own, strict=True):
+            flags = (int(column.values > 0), *size_flags(column.uncommon, plan.least))
+            totals.append(sum(flag << _FLAG_BITS * place for place, flag in enumerate(flags)))
+            totals += (column.values, column.total, column.squares) if _is_published(plan, counts) else (0, 0, 0)
         totals.append(task.round)
         secret = secret_bytes(self._private, seed, (WIDTH - 1) * len(totals)).reshape(len(totals), -1)
         (name,) = model.tensors.names
@@ -103,8 +110,8 @@ def columns_report(task: TrainingTask, model: ModelBlob) -> Report:
     notes = []
     if any(row["organisations"] < plan.organisations for row in records):
         notes.append(f"An organisation adds to a column only if it has at least {plan.least} values in it.")
-    if not all(row["count"] for row in records):
-        notes.append(f"A column is withheld unless at least {plan.fewest} of them do.")
+    if plan.is_masked and not all(row["count"] for row in records):
+        notes.append(plan.withholding)
     title = f"The columns of {plan.organisations} organisations together."
     return Report(title, ("column", "organisations", "count", "mean", "deviation"), lines, records, notes=tuple(notes))
 
@@ -117,7 +124,18 @@ def _combined(plan: ColumnPlan, model: ModelBlob) -> tuple[Sequence[Sequence[int
     return totals[:-1].reshape(-1, TOTALS).tolist(), totals[-1] // plan.organisations
 
 
-def _statistics(name: str, organisations: int, count: int, total: int, squares: int) -> dict[str, Any]:
+def _unpacked(counts: int) -> list[int]:
+    return [(counts >> _FLAG_BITS * place) % (1 << _FLAG_BITS) for place in range(3)]
+
+
+def _is_published(plan: ColumnPlan, counts: int) -> bool:
+    """Return whether a column's totals are sent. As in an analysis, they must not single out a few people."""
+    filling, some, many = _unpacked(counts)
+    return filling >= plan.fewest and (not plan.is_masked or bool(are_enough(some, many)))
+
+
+def _statistics(name: str, counts: int, count: int, total: int, squares: int) -> dict[str, Any]:
+    organisations = _unpacked(counts)[0]
     row = {"column": name, "organisations": organisations, "count": max(count, 0), "mean": None, "deviation": None}
     if count < 1:
         return row

@@ -6,20 +6,33 @@ import json
 from collections.abc import Callable, Iterator
 from functools import cached_property
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 
+from fabric_fl._waivers import REVEALED_UPDATE
 from fabric_fl.data.values import Mask
 from fabric_fl.data.words import heading
-from fabric_fl.learning.columns.values import Columns, exact_totals
+from fabric_fl.learning.columns.values import Columns, exact_totals, uncommon_counts
 from fabric_fl.learning.disclosure.cohort_difference import CohortDifference
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.no_data import NoData
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
+_FILE = "totals.json"
 _NAMED = 5  # A notice names at most so many columns.
+
+
+class ColumnTotals(NamedTuple):
+    """One column's `exact_totals`, and its `uncommon_counts`, which is not sent. All are 0 if it is not filled."""
+
+    values: int
+    total: int
+    squares: int
+    uncommon: int
 
 
 class OwnTotals(NoData):
@@ -32,12 +45,23 @@ class OwnTotals(NoData):
         columns: The organisation's records.
         least: The fewest values with which it fills a column.
         private: Its private folder.
-        notify: Is told which records and columns are excluded.
+        notify: Is called with sentences on the records and columns that are excluded.
+        may_reveal: Whether the organisation accepts that members can compute its own totals.
     """
 
-    def __init__(self, task: str, columns: Columns, least: int, private: Path, notify: Callable[[str], None]) -> None:
+    def __init__(
+        self,
+        task: str,
+        columns: Columns,
+        least: int,
+        private: Path,
+        notify: Callable[[str], None],
+        *,
+        may_reveal: bool = False,
+    ) -> None:
+        self._private, self._may_reveal = private, may_reveal
         self._task, self._columns, self._least, self._notify = task, columns, least, notify
-        self._file, self._guard = private / task / "totals.json", DifferencingGuard(private)
+        self._file, self._guard = private / task / _FILE, DifferencingGuard(private)
         self._study = f"{task}\ncolumn statistics"
         folded = [heading(name) for name in columns.names]
         self._keys = folded if len(set(folded)) == len(folded) else list(columns.names)
@@ -46,7 +70,7 @@ class OwnTotals(NoData):
         """Choose the records without recording that, or notify the user if other ones were already sent.
 
         Raises:
-            DataError: Too many records would have to be excluded (FL-DATA-EARLIER).
+            DataError: Too many records would have to be excluded, or the totals could be computed (FL-DATA-EARLIER).
         """
         if not self._file.exists():
             self._choose()
@@ -56,12 +80,14 @@ class OwnTotals(NoData):
                 "data, choose another ID."
             )
 
-    def totals(self) -> list[tuple[int, int, int]]:
-        """Return the `exact_totals` to send, with zeros for a column that is not filled. They never change again."""
+    def totals(self) -> list[ColumnTotals]:
+        """Return the totals of each column. They never change again."""
         with self._guard.locked():
             if not self._file.exists():
                 read, taken, filled, notices = self._choose()
-                totals = exact_totals(np.where(filled, self._columns.values[taken], np.nan))
+                values = np.where(filled, self._columns.values[taken], np.nan)
+                columns = zip(self._keys, exact_totals(values), uncommon_counts(values), strict=True)
+                totals = {key: (*sums, uncommon) for key, sums, uncommon in columns}
                 if filled.any():
                     self._guard.begin(self._study, self._task, read, self._least, compare=False)
                 self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -69,7 +95,7 @@ class OwnTotals(NoData):
                 write_atomically(self._file, text, mode=PRIVATE, durable=True)
                 for notice in notices:
                     self._notify(notice)
-        return [(count, total, squares) for count, total, squares in json.loads(self._file.read_text())["totals"]]
+        return list(_stored(self._file).values())
 
     @cached_property
     def _digest(self) -> int:
@@ -88,6 +114,8 @@ class OwnTotals(NoData):
         is_large = np.count_nonzero(~np.isnan(self._columns.values[choice.taken]), axis=0) >= self._least
         is_close = np.isin(self._keys, list(self._nearly_as_before(read))) & is_large
         filled = is_large & ~is_close
+        if not self._may_reveal:
+            self._require_filled_as_before(filled)
         notices = [f"{len(read):,} of your {len(self._read):,} records take part in {self._task}. {choice.why}"]
         notices = notices if choice.why else []
         for excluded, why in (
@@ -99,6 +127,24 @@ class OwnTotals(NoData):
                 notices.append(f"In {self._task}, your organisation adds nothing to {listed}: {why}.")
         sent = {key: read.columns[key] for key, is_filled in zip(self._keys, filled, strict=True) if is_filled}
         return RecordHashes(sent, read.people), choice.taken, filled, notices
+
+    def _require_filled_as_before(self, filled: Mask) -> None:
+        """Raise DataError if the organisation fills a column in only one of two tasks, as after a higher `least`.
+
+        The ledger's check of masked tasks cannot see this, because the organisation takes part in both.
+        """
+        for file in sorted(self._private.glob(f"*/{_FILE}")):
+            earlier, other = _stored(file), file.parent.name
+            for name, key, is_filled in zip(self._columns.names, self._keys, filled, strict=True):
+                if key in earlier and bool(earlier[key].values) != is_filled:
+                    adds, omits = (self._task, other) if is_filled else (other, self._task)
+                    raise DataError(
+                        f"your organisation fills the column {name!r} in {adds} but not in {omits}, so their "
+                        "difference could reveal its own totals",
+                        code="FL-DATA-EARLIER",
+                        remedy=f"Agree on the `least` and the data of {other}, or on leaving out that column. If the "
+                        f'others\' data have changed, too, pass accept="{REVEALED_UPDATE}". Nothing was sent.',
+                    )
 
     def _nearly_as_before(self, read: RecordHashes) -> Iterator[str]:
         """Yield the columns that differ from an earlier task's in a few values, as if most new records lack them."""
@@ -115,3 +161,7 @@ class OwnTotals(NoData):
                 gone = np.count_nonzero(earlier.read.columns[key][lost] != missing)
                 if 0 < max(new, gone) + np.count_nonzero(changed) < max(self._least, earlier.least):
                     yield key
+
+
+def _stored(file: Path) -> dict[str, ColumnTotals]:
+    return {key: ColumnTotals(*totals) for key, totals in json.loads(file.read_text())["totals"].items()}

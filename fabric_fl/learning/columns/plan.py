@@ -11,7 +11,7 @@ from fabric_fl.learning.errors import ModelError
 ROUNDS = 2
 """The first round counts the organisations that fill each column, and the second adds up the totals."""
 TOTALS, WIDTH = 4, 45
-"""For each column: the organisations that fill it, the values, their sum and their squares. Each has so many digits."""
+"""For each column: counts of organisations, the values, their sum and their squares. Each has so many digits."""
 
 
 @dataclass(frozen=True)
@@ -34,6 +34,20 @@ class ColumnPlan:
     def size(self) -> int:
         """The length of the task's model, which has the totals and then the number of their round."""
         return (len(self.columns) * TOTALS + 1) * WIDTH
+
+    @property
+    def is_masked(self) -> bool:
+        """Whether members read only combined totals. Otherwise a column is not withheld."""
+        return self.fewest > 1
+
+    @property
+    def withholding(self) -> str:
+        """A sentence that says which columns a masked task withholds."""
+        return (
+            f"A column is withheld unless at least {self.fewest} organisations fill it, and enough values differ from "
+            f"the commonest one: {(self.least + 1) // 2} at each of three organisations, or {self.least} at each of "
+            "two."
+        )
 
     def to_text(self) -> str:
         """Return the JSON text for the ledger."""

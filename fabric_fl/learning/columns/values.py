@@ -80,6 +80,12 @@ def exact_totals(values: Float64) -> list[tuple[int, int, int]]:
     return list(zip(counts, sums.tolist(), squares.tolist(), strict=True))
 
 
+def uncommon_counts(values: Float64) -> list[int]:
+    """Return how many of each column's values differ from its commonest one. Of a yes-no column, that is the rarer."""
+    counts = (np.unique(column[~np.isnan(column)], return_counts=True)[1] for column in values.T)
+    return [int(each.sum() - each.max(initial=0)) for each in counts]
+
+
 def _matrix(data: Any) -> npt.NDArray[Any]:
     try:
         array = np.where(data.mask, np.nan, data.data) if isinstance(data, np.ma.MaskedArray) else as_array(data)

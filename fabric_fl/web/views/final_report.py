@@ -24,6 +24,7 @@ from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.history import RoundMetrics, read_round_metrics
+from fabric_fl.reporting.joint_task_text import evaluation_sentence
 from fabric_fl.reporting.model_quality import Outcome, baseline_metrics, outcome_of, terms_of
 from fabric_fl.reporting.payments import Payment, split_payments
 from fabric_fl.reporting.retraction import warnings_about
@@ -98,6 +99,11 @@ class ClosingReport:
         if self.table is None:
             return None
         return pictures(analysis_in(self.task), self.table, self.answer or Headline(""), self.curves)
+
+    @property
+    def evaluation(self) -> str:
+        """Return a sentence that names the model which the task evaluates; "" if it is no evaluation."""
+        return evaluation_sentence(self.task.to_json())
 
     @property
     def methods(self) -> str:

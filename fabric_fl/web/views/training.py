@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from fabric_fl.analyses.presentation import Headline
 from fabric_fl.ledger.mirror import Snapshot
 from fabric_fl.reporting.history import single_site_metrics
+from fabric_fl.reporting.joint_task_text import evaluation_sentence
 from fabric_fl.reporting.left_out import left_out_notes
 from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import baseline_metrics, terms_of
@@ -111,7 +112,7 @@ class Checks:
 
 @dataclass(frozen=True, kw_only=True)
 class TrainingPage(Page):
-    """A task that trains a model."""
+    """A task that trains a model, or evaluates one."""
 
     template = "training.html"
 
@@ -121,6 +122,8 @@ class TrainingPage(Page):
     """How far it is, and what it waits for."""
     headline: Headline | None
     """How good the common model is, in words; None before the first model is measured."""
+    evaluation: str
+    """Which other task's model it evaluates; "" if it trains."""
     result: queries.TaskOutcome | None
     """The models' quality by the validators' metrics, and which model is the best."""
     has_benefit: bool
@@ -162,6 +165,7 @@ def training_page(view: View, question: Question, *, with_curves: bool = True) -
         question=view.line(question),
         it=it,
         headline=results.headline,
+        evaluation=evaluation_sentence(task.to_json()),
         result=result,
         has_benefit=results.benefit is not None,
         notes=tuple(filter(None, (results.problem, "" if results.benefit else why_no_benefit(ledger, task)))),

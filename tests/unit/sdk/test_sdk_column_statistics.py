@@ -33,7 +33,7 @@ def table(count, seed):
         "large": draw.normal(1e6 * seed, 1e6, count),
         "steady": draw.normal(1e6, 1e-2, count),
         "smokes": draw.random(count) < 0.3,
-        "constant": np.full(count, -7),
+        "grade": draw.integers(-7, -3, count),
     }
     frame = pd.DataFrame(columns)
     frame[["tiny", "large"]] = frame[["tiny", "large"]].mask(draw.random((count, 2)) < 0.2)
@@ -67,8 +67,8 @@ def test_the_statistics_are_those_of_the_pooled_records(network, notices):
     assert (abs(common.deviation - deviation) <= 1e-6 * deviation).all()
     assert [notice for notice in notices if "waits for" not in notice] == []
     notices.clear()
-    scaled = pd.concat(common.scale(own[["large", "constant"]]) for own in data.values())
-    assert [*scaled.mean(), *scaled.std(ddof=0)] == pytest.approx([0, 0, 1, 0])
+    scaled = pd.concat(common.scale(own[["large", "grade"]]) for own in data.values())
+    assert [*scaled.mean(), *scaled.std(ddof=0)] == pytest.approx([0, 0, 1, 1])
     np.testing.assert_array_equal(common.scale(pooled)[:, 1], scaled["large"])
     with pytest.raises(DataError, match="the array has 2 columns, and the statistics have 5"):
         common.scale(pooled[:, :2])
@@ -101,15 +101,46 @@ def test_a_column_that_two_organisations_fill_is_withheld_and_its_totals_are_nev
     assert common.organisations.tolist() == [4, 3, 2, 4, 4]
     assert common.mean[1] == pytest.approx(pd.concat(list(data.values())[1:])["large"].mean(), rel=1e-12)
     assert (common.count[2], np.isnan(common.mean[2])) == (0, True)
-    assert [encoding.totals(model, 4, WIDTH)[8:12].tolist() for model in models] == [[2, 0, 0, 0]] * 2
+    assert [encoding.totals(model, 4, WIDTH)[9:12].tolist() for model in models] == [[0, 0, 0]] * 2
     assert "In scales, your organisation adds nothing to large, steady: it has fewer than 10 values there." in notices
     assert "withheld unless at least 3" in str(common)
     with pytest.raises(DataError, match="'steady' is withheld"):
         common.scale(data["East"])
 
 
+def test_a_column_whose_totals_would_describe_a_few_people_is_withheld(network):
+    cases = [(0, 0, 0), (1, 0, 0), (40, 40, 39), (20, 9, 4), (5, 5, 5), (10, 0, 30)]  # of 40 records at each
+    data = {name: np.arange(40)[:, None] < np.array(cases)[:, place] for place, name in enumerate(NAMES)}
+
+    common = network.column_statistics("scales", data)
+
+    assert common.count.tolist() == [0, 0, 0, 0, 120, 120]
+    assert common.mean[4:].tolist() == [15 / 120, 40 / 120]
+    totals = encoding.totals(network["East"].latest("scales").tensors.flat(), 3, WIDTH)[:-1].reshape(6, 4).tolist()
+    assert totals[:3] == [[3, 0, 0, 0]] * 3  # One person cannot be distinguished from none.
+    assert totals[3][1:] == [0, 0, 0]
+    assert "5 at each of three organisations, or 10 at each of two" in str(common)
+    scaled = np.concatenate([common.scale(x[:, common.count > 0]) for x in data.values()])
+    assert scaled.std(axis=0) == pytest.approx([1, 1])
+
+
+@pytest.mark.parametrize("leasts", [(10, 50), (50, 10)])
+def test_a_higher_least_does_not_reveal_the_totals_of_the_organisation_that_it_excludes(tmp_path, leasts):
+    data = {name: table(40 if name == "North" else 60, seed)[["steady"]] for seed, name in enumerate((*NAMES, "West"))}
+    with network_in_memory(tmp_path, [], names=list(data)) as network:
+        first = network.column_statistics("first", data, least=leasts[0])
+
+        with pytest.raises(DataError, match=r"fills the column 'steady' in .* could reveal its own totals"):
+            network["North"].column_statistics("second", data["North"], least=leasts[1])
+        assert network["North"].msp_id in network["North"].ledger.status("second").absent
+        second = network.column_statistics("second", data, accept="revealed-update")
+
+    assert abs(first.count - second.count).tolist() == [40]
+
+
 def counts(private, task, frame, notices):
-    return [column[0] for column in OwnTotals(task, Columns.of(frame), 10, private, notices.append).totals()]
+    own = OwnTotals(task, Columns.of(frame), 10, private, notices.append, may_reveal=True)
+    return [column.values for column in own.totals()]
 
 
 def test_a_second_task_does_not_reveal_a_few_new_records_or_values(tmp_path, notices):
@@ -154,7 +185,7 @@ def test_an_organisation_joins_only_the_task_of_its_own_call_and_rules(tmp_path)
             ("plain", own, {}, "plain exists already, and is not masked"),
             ("small", own, {}, "small has `least: 5`, and your participant.json asks for 10"),
             ("small", own, {"least": 10}, "has other organisations or settings than your call"),
-            ("small", own.iloc[:, ::-1], {}, "column 1 of your data is 'constant', and in small it is 'tiny'"),
+            ("small", own.iloc[:, ::-1], {}, "column 1 of your data is 'grade', and in small it is 'tiny'"),
             ("small", own.iloc[:, :4], {}, "column 5 of your data is missing"),
             ("other", own, {}, "is a task of the kind weights"),
             ("new", own, {"organisations": ["North", "South"]}, "would have only North and South"),
@@ -188,7 +219,7 @@ def test_an_approver_reads_what_is_sent_and_nothing_is_sent_before(network, tmp_
     page = request_approval(
         desk, me.ledger, "scales", RunInputs(ParticipantFile.load(tmp_path / "participant.json")), "M"
     )
-    assert "tiny, large, steady, smokes and constant" in " ".join(page.statement.plan)
+    assert "tiny, large, steady, smokes and grade" in " ".join(page.statement.plan)
     assert "their sum and the sum of their squares" in page.statement.leaves[0]
     Approvals(desk).approve("scales", page.digest, "Anna", ON_PAPER)
     assert network.column_statistics("scales", data).count[-1] == 840

@@ -1,6 +1,7 @@
 """A committed model is measured on other records: in one organisation, and in all without training."""
 
 import re
+import threading
 
 import numpy as np
 import pandas as pd
@@ -11,6 +12,8 @@ from served_pages import ATTRIBUTES, ServedPages
 
 import fabric_fl as fl
 from fabric_fl.learning import describe_mlp
+from fabric_fl.ledger.client import with_newest_versions
+from fabric_fl.reporting.disclosure_log import disclosures
 from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
@@ -125,6 +128,22 @@ def test_a_mistake_shows_before_the_task_exists(study, options, said):
     assert network["North"].ledger.find_task("never") is None
 
 
+def test_nobody_joins_an_evaluation_whose_old_masking_would_publish_exact_metrics(study, monkeypatch):
+    network, result, *_ = study
+    (stop := threading.Event()).set()
+
+    def as_first_release(spec, existing):
+        return {**with_newest_versions(spec, existing), "masking": {"groups": 1}}
+
+    with monkeypatch.context() as patch:
+        patch.setattr("fabric_fl.ledger.client.with_newest_versions", as_first_release)
+        with pytest.raises(fl.FabricFLError, match="your job was stopped"):
+            network["North"].evaluate_everywhere("old", result.committed, TESTS["North"], stop=stop)
+
+    with pytest.raises(fl.FabricFLError, match="has the first version of masking"):
+        network["South"].evaluate_everywhere("old", result.committed, TESTS["South"], stop=stop)
+
+
 def test_without_masks_a_described_model_has_exact_metrics_and_their_mean(tmp_path):
     with network_in_memory(tmp_path, []) as network:
         network["North"].create_task("t", describe_mlp([3, 1]), trainers=["North"], rounds=2)
@@ -176,4 +195,9 @@ def test_the_web_pages_show_both_kinds_of_task(study):
 
     assert {path: answer.status for path, answer in answers.items() if answer.status >= 400} == {}
     assert "deviation" in answers["/tasks/scales"].text
-    assert "Each evaluates model 2 of t on its own records" in answers["/tasks/shown"].text
+    for path in ("/tasks/shown", "/tasks/shown/report"):
+        assert "Each organisation evaluates model 2 of t on its own records. Nobody trains." in answers[path].text
+        assert not re.search(r"Best: model|The newest one|1 of 1 models", answers[path].text)
+    me = network["North"]
+    (sent,) = (each for each in disclosures(me.ledger, me.msp_id, lambda _: None) if each.task == "shown")
+    assert sent.what[0] == "1 update of zeros, which reveals nothing"

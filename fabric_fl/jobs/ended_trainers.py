@@ -1,7 +1,8 @@
 """Trainers whose own program has ended before the task, as a Flower App does that stops early.
 
 Such a job trains no more, but still validates. It leaves a note in its store, so that the others do not wait for its
-updates. Like a sign of life, the note only ends a wait, and decides no result.
+updates. The note ends only the wait for its writer. A job that has itself ended also counts these notes, and asks to
+cancel a task that most trainers have left and that cannot continue.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from fabric_fl.jobs.wait_notices import with_names
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import called
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.tasks.notices import APP_DIGEST
 from fl_chaincode.records import OPEN
 
 _ENDED = b"ended".ljust(NOTE_BYTES)
@@ -27,7 +29,9 @@ _FIRST_LOOK_S = 1.0
 
 
 class EndedTrainers:
-    """Notifies the others when this job's pacer has ended, and finds out whose has. Without a pacer, it does nothing.
+    """Notifies the others when this job's pacer has ended, and finds out whose has.
+
+    It does nothing unless a Flower App has created the task. In such a task, a job without the app needs it, too.
 
     Args:
         context: The job's context.
@@ -36,7 +40,7 @@ class EndedTrainers:
 
     def __init__(self, context: JobContext, store_of: Callable[[str], BlobStore | None]) -> None:
         self._context, self._member, self._store_of = context, context.organisation, store_of
-        self._note = context.store.note(self._name(context.msp_id))
+        self._is_needed = APP_DIGEST in (context.task.config or "")
         self._is_noted: bool | None = None  # what this job's note says; None before it is known
         self._ended: frozenset[str] = frozenset()
         self._announced: set[str] = set()
@@ -49,15 +53,15 @@ class EndedTrainers:
 
     def observe(self, status: TaskStatus) -> None:
         """Keep this job's note true, read the others' while a round waits, and notify the user of those that ended."""
-        if self._member.pacer is None:
+        if not self._is_needed:
             return
         is_due = self._member.has_pacer_ended and not status.finished
         if is_due != self._is_noted:  # An earlier run may have left a note.
-            self._is_noted = is_due
+            self._is_noted, note = is_due, self._context.store.note(self._name(self._context.msp_id))
             if is_due:
-                self._note.write(_ENDED)
+                note.write(_ENDED)
             else:
-                self._note.delete()
+                note.delete()
         if status.finished or status.round.status != OPEN:
             return
         self._look(status)

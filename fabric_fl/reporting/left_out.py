@@ -9,8 +9,8 @@ from fabric_fl._text import count_of, listed
 from fabric_fl.ledger.display_names import called
 
 _ADVICE = (
-    "An update is missing if its job was too slow, was not running or could not be reached; that job says which. For "
-    "slow training, create the next task with a longer `patience_s`."
+    "An update is missing if its job was too slow, was not running, could not be reached or had stopped early; that "
+    "job says which. A longer `patience_s` in the next task helps only a slow one."
 )
 
 

@@ -86,7 +86,7 @@ class BackgroundJob:
             self._changed.notify_all()
 
     def end_training(self) -> None:
-        """Let the organisations train no more, but go on validating."""
+        """Stop the organisations' training. They continue to validate."""
         with self._changed:
             self.has_ended = True
             self._changed.notify_all()

@@ -124,7 +124,8 @@ class LedgerGrid(BaseGrid):
         )
 
     @property
-    def _is_empty_round(self) -> bool:
+    def is_empty_round(self) -> bool:
+        """Whether the strategy's round lies after the task's end, and is not its last."""
         return self.has_task_ended and self._sent < self._call["num_rounds"]
 
     def on_start(self, strategy: Strategy, call: dict[str, Any]) -> None:
@@ -210,7 +211,7 @@ class LedgerGrid(BaseGrid):
         self._rounds, own = RealRounds(strategy, self._run, task), strategy.aggregate_evaluate
 
         def aggregate_evaluate(*args: Any, **named: Any) -> Any:
-            return None if self._is_empty_round else own(*args, **named)
+            return None if self.is_empty_round else own(*args, **named)
 
         self._undo.enter_context(replaced(strategy, "aggregate_train", self._aggregate))
         self._undo.enter_context(replaced(strategy, "aggregate_evaluate", aggregate_evaluate))
@@ -234,7 +235,7 @@ class LedgerGrid(BaseGrid):
                 log_difference(self.ending)
         if not self.round:
             raise TaskEnded
-        if self._is_empty_round:
+        if self.is_empty_round:
             return []
         stored = [reply for node in self._local if (reply := node.reply(self.round, "train", self._model)) is not None]
         whole = [reply for node in self._local if (reply := node.take_whole_reply(self.round, "train")) is not None]
@@ -245,7 +246,7 @@ class LedgerGrid(BaseGrid):
 
     def _evaluate(self, message: bytes, addressed: set[int]) -> list[Message]:
         """Let the addressed nodes evaluate. If other nodes are out of reach, this process's nodes always do."""
-        if self._is_empty_round:
+        if self.is_empty_round:
             return []
         nodes = [node for node in self._local if node.id in addressed or not self._run.is_compared]
         if self.round >= self._caught_up and self.round not in self._missing:
@@ -257,7 +258,7 @@ class LedgerGrid(BaseGrid):
 
     def _lacks_model(self, j: int) -> bool:
         """Return whether the strategy's round `j` has no model: it is past the horizon, or after the task's end."""
-        return j in self._missing or self._is_empty_round
+        return j in self._missing or self.is_empty_round
 
     def _aggregate(
         self, server_round: int, replies: Iterable[Message]

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -12,6 +13,7 @@ from flwr.app import ArrayRecord, Context, Error, Message, RecordDict
 from flwr.common.serde import recorddict_from_proto, recorddict_to_proto
 from flwr.proto.recorddict_pb2 import RecordDict as RecordDictProto
 
+from fabric_fl._text import listed
 from fabric_fl.flower.differences import Notices
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.hooks import allow_messages
@@ -24,6 +26,7 @@ from fabric_fl.learning.task_config import Scalar
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _NO_SCORES: tuple[float, int, dict[str, float]] = (0.0, 0, {})
+_STOPS = "An error stops this job, whereas Flower continues without the reply. Correct it, and repeat the same command."
 _WHOLE = 1e-5  # A weight is a whole number if rounding changes it by at most this share.
 
 
@@ -87,12 +90,12 @@ class Node:
         """Send the ClientApp the round's message for training; return its arrays, number of examples and metrics."""
         j, form = config["server_round"], self._run.form
         step = _step(j, "train")
-        reply, state = self._call(
-            self._run.training_file(j).read_bytes(), form.record(parameters), self._state_before(step)
-        )
+        sent = self._run.training_file(j).read_bytes()
+        with self._explaining_errors():
+            reply, state = self._call(sent, form.record(parameters), self._state_before(step))
         if reason := error_of(reply):
             message = f"the ClientApp has answered round {j} with an error: {reason}"
-            raise FlowerAppError(message, remedy="Correct the cause. The same command continues the task.")
+            raise FlowerAppError(message, remedy=_STOPS)
         records = list(reply.content.array_records.values())
         if len(records) != 1 or set(records[0]) != set(form.types):
             raise FlowerAppError(
@@ -107,6 +110,7 @@ class Node:
                 f"`{self._run.count_key}` is rounded from {weight:g} to {count}, because a task weights updates by "
                 "whole numbers. Let the ClientApp multiply it by 1000, for example",
             )
+        self._report_integers(records[0])
         if self._run.is_compared:
             self._whole_file(step).write_bytes(packed(reply))
         self._store(step, packed(reply, records[0]), state)
@@ -120,13 +124,15 @@ class Node:
             return _NO_SCORES
         # Only the job's own thread stores the state after training, so all calls for a round's scores get the same.
         trained, model = self._state_files("train"), self._run.form.record(parameters)
-        try:
-            reply, _ = self._call(self._run.evaluation, model, trained[-1:], max(1, config["server_round"]))
-        except KeyError as error:
-            if any(self._folder.glob("*-train.reply")):
-                raise
-            self._run.notices.warn(f"the ClientApp gives no scores before it has trained, as `evaluate` lacks {error}")
-            return _NO_SCORES
+        with self._explaining_errors():
+            try:
+                reply, _ = self._call(self._run.evaluation, model, trained[-1:], max(1, config["server_round"]))
+            except KeyError as error:
+                if any(self._folder.glob("*-train.reply")):
+                    raise
+                notice = f"the ClientApp gives no scores before it has trained, as `evaluate` lacks {error}"
+                self._run.notices.warn(notice)
+                return _NO_SCORES
         if reason := error_of(reply):
             self._run.notices.warn(f"the ClientApp does not evaluate, so it gives no scores: {reason}")
             return _NO_SCORES
@@ -148,7 +154,7 @@ class Node:
     def answer(self, message: bytes, model: ArrayRecord, j: int) -> None:
         """Send the ClientApp the ServerApp's message for the evaluation of model `j`, and store the reply."""
         step = _step(j, "evaluate")
-        with GLOBAL_RNG_LOCK:
+        with GLOBAL_RNG_LOCK, self._explaining_errors():
             reply, state = self._call(message, model, self._state_before(step))
         if not error_of(reply):
             models = [record for record in reply.content.array_records.values() if set(record) == set(model)]
@@ -193,6 +199,29 @@ class Node:
             if "function registered with name" not in str(error):
                 raise
             return Message(Error(0, str(error)), reply_to=message), state
+
+    @contextmanager
+    def _explaining_errors(self) -> Iterator[None]:
+        """Warn that an exception of the ClientApp has another effect than under Flower, and pass it on."""
+        try:
+            yield
+        except Exception as error:
+            self._run.notices.warn(f"the ClientApp has raised {type(error).__name__}. {_STOPS.removesuffix('.')}")
+            raise
+
+    def _report_integers(self, trained: ArrayRecord) -> None:
+        """Report the integer arrays that training has changed, apart from single counters such as BatchNorm's."""
+        changed = []
+        for name, initial in self._run.form.integers.items():
+            array = trained[name].numpy()
+            if (array.size > 1 or array.dtype.kind == "f") and not np.array_equal(array, initial):
+                changed.append(f"`{name}`")
+        if changed:
+            self._run.notices.report(
+                "integers",
+                f"a task does not average integer arrays, so each node keeps its own {listed(changed)}. To have an "
+                "array averaged, give it a type such as float32 in the initial model",
+            )
 
     def _count_and_metrics(self, reply: Message) -> tuple[float, dict[str, float]]:
         key = self._run.count_key

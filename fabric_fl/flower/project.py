@@ -139,10 +139,10 @@ class BuiltApp:
         """Return the app of a ServerApp and a ClientApp.
 
         Raises:
-            FlowerAppError: The components are no pair.
+            FlowerAppError: The components are not a pair.
         """
         if not isinstance(components, tuple | list) or len(components) != 2:
-            raise FlowerAppError(f"the app is a {type(components).__name__}, and no pair of two objects", remedy=PAIR)
+            raise FlowerAppError(f"the app is a {type(components).__name__}, not a pair of objects", remedy=PAIR)
         return cls(partial(_given, components[0]), partial(_given, components[1]), config)
 
     def digest(self) -> str:

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import sys
 import tempfile
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -53,18 +54,34 @@ def serve(server: Any, app: App, config: RunConfig, part: Part) -> AppResult:
         allow_messages(grid.run_id)
         context, history = Context(grid.run_id, SERVER_NODE, {}, RecordDict(), dict(config.values)), None
         try:
-            with intercepting_start(grid.on_start), grid.job.servers_turn(), suppress(TaskEnded):
+            with intercepting_start(grid.on_start), grid.job.servers_turn(), _ending_with_the_task(grid):
                 if is_classic(server):
                     history = run_classic(server, grid, context, partial(_ask_for_model, app, config, part, grid))
                 else:
                     server(grid, context)
             if not grid.has_trained:
-                remedy = "Let its `main` call a strategy's `start`, or its `server_fn` ask, for at least one round."
+                remedy = "Ask for at least one round: in a strategy's `start`, or in the `ServerConfig` of `server_fn`."
                 raise FlowerAppError("the ServerApp has ended without training", remedy=remedy)
             result, ending = _await_end(grid, part)
         finally:
             grid.job.end(_INTERRUPTED_S if isinstance(sys.exception(), KeyboardInterrupt) else None)
         return AppResult.of(result, (*grid.notices.differences(), *ending), history)
+
+
+@contextmanager
+def _ending_with_the_task(grid: LedgerGrid) -> Iterator[None]:
+    """End a ServerApp without an error if its task has ended, and it has no model or fails in an empty round."""
+    try:
+        with suppress(TaskEnded):
+            yield
+    except Exception as error:
+        if not grid.is_empty_round:
+            raise
+        grid.notices.report(
+            "empty-round",
+            f"the ServerApp has raised {error!r:.200} in an empty round, so its later lines have not run. The task's "
+            "models are not affected",
+        )
 
 
 def _ask_for_model(app: App, config: RunConfig, part: Part, grid: LedgerGrid, request: Message) -> Message:

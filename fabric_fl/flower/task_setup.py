@@ -93,7 +93,7 @@ def report_choice(notices: Notices) -> None:
     """Report that a strategy chooses the nodes for training."""
     notices.report(
         "choice",
-        "your strategy chooses which nodes train, but the ledger ignores that and selects among ALL trainers. To keep "
+        "your strategy chooses which nodes train, but the ledger ignores that and selects among all trainers. To keep "
         'a node out, create the task with `--fields "trainers=[…]"`',
     )
 

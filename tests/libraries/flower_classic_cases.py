@@ -111,6 +111,32 @@ def test_a_dropped_reply_is_reported_and_a_client_without_evaluate_gives_no_scor
     assert "the ClientApp does not evaluate" in caplog.text
 
 
+def test_a_trained_integer_array_is_reported(tmp_path):
+    changes = [
+        ("np.zeros(1)]", "np.zeros(1), np.zeros(2, int), np.array(0), np.arange(3)]"),
+        ("(w, b), x, y = ", "(w, b, counts, steps, positions), x, y = "),
+        ("        return arrays, len(y)", "        return [*arrays, counts + self.part, steps + 1, positions], len(y)"),
+    ]
+
+    result = fl.flower.run(classic(tmp_path, changes=changes), run_config={"rounds": 1})
+
+    assert [sentence.partition(".")[0] for sentence in result.differences] == [
+        "a task does not average integer arrays, so each node keeps its own `2`"
+    ]
+
+
+@pytest.mark.parametrize("line", ["(w, b), x, y = ", "errors = "], ids=["fit", "evaluate"])
+def test_an_exception_in_a_client_stops_its_job_with_a_warning_that_flower_continues(north, tmp_path, caplog, line):
+    alone = f"min_fit_clients=1, min_evaluate_clients=1, min_available_clients=1, {INITIAL}"
+    app = classic(tmp_path, options=alone, changes=[(line, f"1 / 0\n        {line}")])
+    where = {"task": f"raises-{len(line)}", "profile": north.profile, "node_config": {"partition-id": 0}}
+
+    with pytest.raises(ZeroDivisionError):
+        fl.flower.run(app, **where, create=True, trainers=["North"], validators=["North"])
+
+    assert caplog.text.count("has raised ZeroDivisionError. An error stops this job, whereas Flower continues") == 1
+
+
 def test_the_example_prints_what_the_manual_shows(capsys):
     script, page = ROOT / "examples/flower_script.py", (ROOT / "docs/flower.md").read_text()
 
@@ -168,7 +194,7 @@ def test_objects_that_are_no_app_are_refused_with_the_form_that_works(tmp_path):
     server, client = objects(classic(tmp_path))
 
     for app, message in [
-        (server, "is a ServerApp, and no pair"),
+        (server, "is a ServerApp, not a pair"),
         ((client, server), "ServerApp is a ClientApp"),
         ((server, lambda _: None), "ClientApp is a function"),
     ]:

@@ -163,6 +163,26 @@ def test_after_the_tasks_stop_the_server_app_saves_the_last_model(tmp_path):
     ]
 
 
+def test_a_server_app_that_fails_in_an_empty_round_still_gives_the_tasks_result(tmp_path):
+    strict = """
+    def start(self, grid, initial_arrays, num_rounds, train_config, **_):
+        arrays = initial_arrays
+        for number in range(1, num_rounds + 1):
+            replies = grid.send_and_receive(self.configure_train(number, arrays, train_config, grid))
+            arrays, _ = self.aggregate_train(number, replies)
+            grid.send_and_receive(self.configure_evaluate(number, arrays, ConfigRecord(), grid))
+            arrays["w"]
+
+    def configure_train("""
+    changes = [('"eval_loss": float(np.mean(errors**2))', '"eval_loss": 1.0'), ("\n    def configure_train(", strict)]
+    app = write_app(tmp_path / "app", changes=changes)
+
+    result = fl.flower.run(app, run_config={"rounds": 9}, stop={"metric": "loss", "patience": 1})
+
+    assert 1 < result.number < 8
+    assert "in an empty round, so its later lines have not run" in result.differences[0]
+
+
 UNLIKE = """
 class Mine(FedAvg):
     drift, seen = [], []

@@ -24,7 +24,6 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      shareProcessNamespace: true
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -80,6 +79,8 @@ spec:
               connection = json.loads(profile.file.read_text())
               for authority in connection.get("certificateAuthorities", {}).values():
                   authority.pop("registrar", None)
+              for organisation in connection["organizations"].values():
+                  organisation.pop("adminPrivateKey", None)
               (folder / "connection.json").write_text(json.dumps(connection))
               settings = {"schema": 1, "msp_id": own.msp_id, "channel": own.channel, "chaincode": own.chaincode, "stores": {}}
               (folder / "participant.json").write_text(json.dumps(settings | {"private": "private", "store": "/blobs"}))
@@ -95,7 +96,28 @@ spec:
       containers:
         - name: participant
           image: *image
-          command: ["fabric-fl", "participant", "serve"]
+          # With `shareProcessNamespace`, the pod would reap for us, but the store could read our keys through /proc.
+          command:
+            - python
+            - -c
+            - |
+              """Run a command as a container's first process must: pass on SIGTERM, and reap what ended jobs leave behind."""
+
+              import os
+              import signal
+              import sys
+
+              signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])  # An early signal waits until there is a child.
+              child = os.posix_spawnp(sys.argv[1], sys.argv[1:], os.environ, setsigmask=[])
+              signal.signal(signal.SIGTERM, lambda number, _: os.kill(child, number))
+              signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+              while (ended := os.wait())[0] != child:
+                  pass
+              status = os.waitstatus_to_exitcode(ended[1])
+              sys.exit(status if status >= 0 else 128 - status)
+            - fabric-fl
+            - participant
+            - serve
           args: ["--assignments=/assignments/assignments.yaml", "--monitor=0.0.0.0:9686"]
           env:
             - *profile

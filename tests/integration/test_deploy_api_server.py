@@ -183,5 +183,5 @@ def test_a_released_installation_is_upgraded_unchanged_and_then_to_the_standing_
     standing = cluster.get(*workload)
     assert "hospital takes part in the tasks that it has agreed to" in notes
     assert standing["metadata"]["uid"] == released["metadata"]["uid"]
-    commands = [each["command"][1:] for each in standing["spec"]["template"]["spec"]["containers"]]
+    commands = [each["command"][-2:] for each in standing["spec"]["template"]["spec"]["containers"]]
     assert commands == [["participant", "serve"], ["store", "serve"]]

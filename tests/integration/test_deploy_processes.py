@@ -134,7 +134,12 @@ def test_the_store_gets_any_folder_of_blobs_but_no_secret_of_the_profile(network
         secret = pod.sources["org1"]
         settings = json.loads(secret["participant.json"])
         settings |= {"store": "files", "store_options": {"Org2MSP": {"secret": "of a bucket"}}}
-        pod.update("org1", secret | {"participant.json": json.dumps(settings)})
+        connection = json.loads(secret["connection.json"])
+        for organisation in connection["organizations"].values():
+            organisation["adminPrivateKey"] = {"pem": "of the administrator"}
+        pod.update(
+            "org1", secret | {"participant.json": json.dumps(settings), "connection.json": json.dumps(connection)}
+        )
         pod.initialise()
 
         pod.execute("participant", "sh", "-c", "touch $FABRIC_FL_PROFILE/files/blob")
@@ -142,7 +147,7 @@ def test_the_store_gets_any_folder_of_blobs_but_no_secret_of_the_profile(network
         assert pod.execute("store", "ls", "-A", "/blobs/") == "blob\n"
         seen = pod.execute("store", "sh", "-c", "cat $FABRIC_FL_PROFILE/*.json")
         assert "enrollSecret" in secret["connection.json"]
-        assert not re.search("enrollSecret|of a bucket", seen)
+        assert not re.search("enrollSecret|of a bucket|of the administrator", seen)
 
 
 def test_the_contracts_process_passes_its_probe(tmp_path):

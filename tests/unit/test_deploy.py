@@ -5,6 +5,8 @@ In tests/integration, `test_deploy_api_server.py` gives them to Kubernetes, and 
 
 import json
 import re
+import subprocess
+import sys
 import tarfile
 import tomllib
 from fnmatch import fnmatch
@@ -176,6 +178,21 @@ def test_the_store_mounts_only_its_profile_its_keys_and_the_blobs():
     }
 
 
+@pytest.mark.parametrize(
+    ("script", "status"),
+    [("exit 3", 3), ("kill -KILL $$", 137), ("trap 'exit 5' TERM; echo; while :; do sleep 0.1; done", 5)],
+    ids=["failed", "killed", "stopped"],
+)
+def test_the_first_process_passes_on_sigterm_and_the_exit_status(script, status):
+    command = [sys.executable, CHART / "files" / "first_process.py", "sh", "-c", script]
+
+    with subprocess.Popen(command, stdout=subprocess.PIPE) as first:
+        if first.stdout.readline():
+            first.terminate()
+
+    assert first.returncode == status
+
+
 @needs_helm
 def test_other_assignments_do_not_restart_the_pod_even_if_they_are_empty():
     assert pod_templates(rendered({"assignments": "a: 1"})) == pod_templates(rendered({"assignments": ""}))
@@ -217,6 +234,7 @@ def test_pods_run_with_least_privilege():
     for pod in pods:
         assert pod["spec"]["automountServiceAccountToken"] is False
         assert pod["spec"]["securityContext"]["runAsNonRoot"]
+        assert "shareProcessNamespace" not in pod["spec"], "/proc/PID/root would show the other containers' files"
         for container in containers(pod).values():
             assert container["securityContext"] == {
                 "allowPrivilegeEscalation": False,

@@ -17,6 +17,8 @@ for path, target in ((link, Path(own.store).relative_to(link.parent)), (folder /
 connection = json.loads(profile.file.read_text())
 for authority in connection.get("certificateAuthorities", {}).values():
     authority.pop("registrar", None)
+for organisation in connection["organizations"].values():
+    organisation.pop("adminPrivateKey", None)
 (folder / "connection.json").write_text(json.dumps(connection))
 settings = {"schema": 1, "msp_id": own.msp_id, "channel": own.channel, "chaincode": own.chaincode, "stores": {}}
 (folder / "participant.json").write_text(json.dumps(settings | {"private": "private", "store": "/blobs"}))

@@ -17,9 +17,7 @@
 apiVersion: apps/v1
 kind: StatefulSet
 {{ include "fabric-fl.workload" (dict "Values" .Values "name" "participant" "security" (dict "fsGroupChangePolicy" "OnRootMismatch")) }}
-      {{- if $isStanding }}
-      shareProcessNamespace: true # The pod's first process then reaps the processes that ended jobs leave behind.
-      {{- else }}
+      {{- if not $isStanding }}
       terminationGracePeriodSeconds: 10 # The job can be killed at any moment, and continues where it stopped.
       {{- end }}
       {{- if or $isStanding $hasStore }}
@@ -63,7 +61,8 @@ kind: StatefulSet
         - name: participant
           {{- include "fabric-fl.container" . | nindent 10 }}
           {{- if $isStanding }}
-          command: ["fabric-fl", "participant", "serve"]
+          # With `shareProcessNamespace`, the pod would reap for us, but the store could read our keys through /proc.
+          command: [python, -c, {{ .Files.Get "files/first_process.py" | toJson }}, fabric-fl, participant, serve]
           args:
             - --assignments=/assignments/assignments.yaml
             - --monitor=0.0.0.0:9686
@@ -122,6 +121,7 @@ kind: StatefulSet
           volumeMounts:
             - {name: store-profile, mountPath: /store-profile, readOnly: true}
             - {name: store-identity, mountPath: /identity, readOnly: true}
+            # The kubelet follows a relative link within its volume, as it does for every file of a ConfigMap.
             - {name: state, mountPath: /blobs, subPath: .served, readOnly: true}
             - {name: store-tls, mountPath: /tls, readOnly: true}
             {{- if .Values.companyCA }}

@@ -17,7 +17,7 @@ from typing import Self
 from fabric_fl._text import duration
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.lock import is_job_running
-from fabric_fl.jobs.patience import longest_wait_s
+from fabric_fl.jobs.patience import WORKING_S, transfer_allowance_s
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import Standstill, WithoutUpdate, waits
 from fabric_fl.tasks.taskgroup import follows_result, name_of
@@ -26,6 +26,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 LASTING_S = 60.0
 """Seconds after which failing steps are reported, unless the task's `patience_s` is shorter. A restart takes less."""
+_SLACK_S = 60.0
 _FILE = "obstacle.json"
 
 Problem = tuple[str, str]
@@ -33,13 +34,16 @@ Problem = tuple[str, str]
 
 
 class ObstacleNote:
-    """Records why a job's steps keep failing, during a `with` block."""
+    """Records why a job's steps keep failing, during a `with` block.
+
+    The note expires when the next failure is overdue, because the first step that succeeds may train for hours.
+    """
 
     def __init__(self, private: Path, task: Task) -> None:
         self._file = private / task.id / _FILE
         self._lasting_s = min(LASTING_S, task.patience_s)
-        self._since = math.inf
-        self._has_written = False
+        self._since = self._last = math.inf
+        self._written: Problem | None = None
 
     def __enter__(self) -> Self:
         self._delete()  # A job that was killed has left its note.
@@ -50,17 +54,19 @@ class ObstacleNote:
 
     def note(self, error: FabricFLError) -> None:
         """Note that a step has failed, and will be repeated. The first error that is written stays."""
-        self._since = min(self._since, time.monotonic())
-        if not self._has_written and time.monotonic() - self._since >= self._lasting_s:
+        now = time.monotonic()
+        expiry = time.time() + 2 * max(0.0, now - self._last) + _SLACK_S
+        self._since, self._last = min(self._since, now), now
+        if now - self._since >= self._lasting_s:
+            self._written = self._written or (error.message, error.remedy)
             with suppress(OSError):  # The job reports a full disk when it needs to write.
-                write_atomically(self._file, json.dumps([error.message, error.remedy]), mode=PRIVATE)
-                self._has_written = True
+                write_atomically(self._file, json.dumps([*self._written, expiry]), mode=PRIVATE)
 
     def clear(self) -> None:
         """Note that a step has succeeded."""
-        if self._has_written:
+        if self._written is not None:
             self._delete()
-        self._since, self._has_written = math.inf, False
+        self._since, self._last, self._written = math.inf, math.inf, None
 
     def _delete(self) -> None:
         with suppress(OSError):
@@ -76,30 +82,33 @@ def holdup(status: TaskStatus, msp_id: str, private: Path) -> Problem | None:
     if any(isinstance(wait, WithoutUpdate) and msp_id in wait.organisations for wait in waits(status)):
         return f"{holding} has lost its masking key, or has no examples", "Its log says what to do."
     with suppress(OSError, ValueError, TypeError):
-        message, remedy = json.loads((private / status.task.id / _FILE).read_text(encoding="utf-8"))
-        subject = holding if _is_awaited(status, msp_id) else job
-        return f"{subject} cannot get on: {message}", f"{remedy} The job then continues automatically.".lstrip()
+        message, remedy, expiry = json.loads((private / status.task.id / _FILE).read_text(encoding="utf-8"))
+        if time.time() < expiry:
+            subject = holding if _awaited_steps(status, msp_id) else job
+            return f"{subject} cannot get on: {message}", f"{remedy} The job then continues automatically.".lstrip()
     return None
 
 
 class OverdueWatch:
-    """Notices that a task has waited for an organisation for as long as the other members ever wait.
+    """Notices that a task has waited for one step of an organisation for longer than members wait for one at work.
 
-    That is the only sign of a program that hangs, in its training or before it has joined.
+    That is the only sign of a program that hangs, in its training or before it has joined. A short `patience_s` does
+    not shorten this: it does not limit joining, nor a round whose validators are themselves still training.
     """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._model, self._since = -1, math.inf
+        self._steps: set[tuple[int, str]] = set()  # awaited without a break, each with the number of its model
+        self._since = math.inf
 
     def problem(self, status: TaskStatus, msp_id: str) -> Problem | None:
         """Note a task's present status, and return a problem if the organisation is overdue."""
-        is_awaited = _is_awaited(status, msp_id)
-        if not is_awaited or status.head.j != self._model:
-            self._model, self._since = status.head.j, math.inf
-        if is_awaited:
-            self._since = min(self._since, self._clock())
-        limit_s = max(LASTING_S, longest_wait_s(status.task))
+        steps = {(status.head.j, step) for step in _awaited_steps(status, msp_id)}
+        if not steps:
+            self._steps, self._since = set(), math.inf
+        elif not steps <= self._steps:  # An aborted round repeats its steps, which is no progress.
+            self._steps, self._since = self._steps | steps, self._clock()
+        limit_s = max(WORKING_S, status.task.patience_s) + transfer_allowance_s(status.task)
         if self._clock() - self._since < limit_s:
             return None
         return (
@@ -108,7 +117,7 @@ class OverdueWatch:
         )
 
 
-def _is_awaited(status: TaskStatus, msp_id: str) -> bool:
-    """Return whether a round waits for a step of this organisation's job. A job need not join a follow-up task."""
+def _awaited_steps(status: TaskStatus, msp_id: str) -> set[str]:
+    """Return the steps of this organisation's job for which a round waits. A job need not join a follow-up task."""
     steps = {wait.what for wait in waits(status) if msp_id in wait.organisations and not isinstance(wait, Standstill)}
-    return bool(steps - {"join"} if follows_result(status.task) else steps)
+    return steps - {"join"} if follows_result(status.task) else steps

@@ -200,7 +200,7 @@ def test_initial_counts_the_task_and_its_follow_up_run_without_anybody(sites):
 def test_a_program_that_hangs_shows_in_health_and_metrics(sites):
     first = sites[0]
     first.stop()
-    first.start("import fabric_fl.jobs.holdups as holdups; holdups.LASTING_S = 0; ")
+    first.start("import fabric_fl.jobs.holdups as holdups; holdups.WORKING_S = 0; ")
     assign(first.profile, f"{{tasks: [hung], program: [sleep, '600'], {RULE}}}")
 
     create(first.profile, "hung", patience_s=1)

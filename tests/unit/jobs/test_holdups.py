@@ -1,6 +1,7 @@
 """`doctor` and the standing participant notice a job that runs, but cannot get on."""
 
 import threading
+import time
 from dataclasses import replace
 
 import grpc
@@ -13,6 +14,7 @@ from fabric_fl.jobs import holdups
 from fabric_fl.jobs.holdups import ObstacleNote, OverdueWatch, holdup
 from fabric_fl.jobs.lock import job_lock
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.waiting import Wait
 from fabric_fl.network.doctor.jobs import problems_of
 from hlf.gateway.errors import EvaluateError
 
@@ -93,14 +95,44 @@ def test_a_short_failure_and_the_note_of_a_killed_job_are_not_reported(consortiu
         assert not is_reported_after_failing_at()
 
 
-def test_an_organisation_is_overdue_once_one_model_has_waited_as_long_as_the_others_do(consortium):
+def test_a_job_that_trains_after_an_outage_is_no_longer_reported(consortium, monkeypatch):
     consortium.create_task(**ALONE, patience_s=600)
+    status, private, now = consortium.ledgers["Org1MSP"].status(TASK), consortium.folder / "private", [0.0]
+    note = ObstacleNote(private, status.task)
+
+    with job_lock(private, TASK), monkeypatch.context() as patch:
+        for clock in ("monotonic", "time"):
+            patch.setattr(time, clock, lambda: now[0])
+        for now[0] in (0, 100, 200):
+            note.note(FailingUploads.upload_error)
+
+        for now[0], is_reported in ((310, True), (459, True), (461, False)):
+            assert (holdup(status, "Org1MSP", private) is not None) == is_reported
+
+
+@pytest.mark.parametrize(("patience_s", "hours"), [(30, 2), (3 * 3600, 3)])
+def test_an_organisation_is_overdue_after_two_hours_or_a_longer_patience(consortium, patience_s, hours):
+    consortium.create_task(**ALONE, patience_s=patience_s)
     status, now = consortium.ledgers["Org1MSP"].status(TASK), [0.0]
     own, other = OverdueWatch(lambda: now[0]), OverdueWatch(lambda: now[0])
 
-    for now[0], is_overdue in ((0, False), (599, False), (601, True)):
+    for now[0], is_overdue in ((0, False), (hours * 3600 - 1, False), (hours * 3600 + 1, True)):
         assert (own.problem(status, "Org1MSP") is not None) == is_overdue
         assert other.problem(status, "Org2MSP") is None
 
-    assert own.problem(status, "Org1MSP")[0].endswith("holds up the task, which has waited for it for 10 min")
+    assert f"holds up the task, which has waited for it for {hours} h" in own.problem(status, "Org1MSP")[0]
     assert own.problem(replace(status, head=replace(status.head, j=1)), "Org1MSP") is None
+
+
+def test_each_step_has_its_own_time_unless_an_aborted_round_repeats_it(consortium, monkeypatch):
+    consortium.create_task(**ALONE)
+    status, now = consortium.ledgers["Org1MSP"].status(TASK), [0.0]
+    watch = OverdueWatch(lambda: now[0])
+
+    def is_overdue(step, minute):
+        now[0] = 60 * minute
+        monkeypatch.setattr(holdups, "waits", lambda _: (Wait(step, ("Org1MSP",)),))
+        return watch.problem(status, "Org1MSP") is not None
+
+    assert not any([is_overdue("update", 0), is_overdue("result", 110), is_overdue("result", 220)])
+    assert is_overdue("update", 240)

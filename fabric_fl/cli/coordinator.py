@@ -12,12 +12,14 @@ import re
 import shlex
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from importlib.util import find_spec
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support.ending import exit_before_threads
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -117,7 +119,7 @@ def serve(
     listening = listen(host, port, certificate, key, public_host, loaded.folder)
     caller = Caller.from_creator(loaded.identity.serialize())
     folder = loaded.folder / SERVER_FOLDER
-    with open_session(profile) as session:
+    with suppress(KeyboardInterrupt), open_session(profile) as session:
         health = _health(home or loaded.folder.parent)
         here = str(loaded.folder.absolute()) if listening.rules.allows_local_reading else ""
         mirror = Mirror.of(loaded.folder)  # a local SQLite copy of the contract's state
@@ -157,6 +159,7 @@ def serve(
         finally:
             participating.supervisor.close()
             service.close()
+    exit_before_threads()
 
 
 @coordinator.command()

@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import re
+import signal
 import threading
 import urllib.parse
 import urllib.request
@@ -63,6 +64,15 @@ def attempt(url: str, token: str) -> None:
     """Ask a page that may be killed before it answers."""
     with contextlib.suppress(OSError, http.client.HTTPException):
         create(url, token)
+
+
+def test_an_interrupted_server_ends_without_an_error(participants):
+    with serving(participants[0], "--sign") as (server, url):
+        read(url, "/")
+
+        server.send_signal(signal.SIGINT)
+
+        assert server.wait(60) == 0
 
 
 def test_a_task_continues_while_web_servers_are_killed_and_lose_their_mirror(participants):

@@ -109,11 +109,12 @@ def test_a_guest_runs_nothing_opens_no_port_and_has_no_vote(companies: Companies
     assert "guests do not decide who is a member" in refused.stderr
 
 
-def test_the_contract_listens_on_loopback_only(companies: Companies) -> None:
+@pytest.mark.parametrize("port", [7052, 7054], ids=["contract", "CA"])
+def test_the_contract_and_the_ca_listen_on_loopback_only(companies: Companies, port: int) -> None:
     for name in FOUNDERS:
-        listening = companies[name].shell("ss --no-header --listening --tcp --numeric sport = 7052").stdout
+        listening = companies[name].shell(f"ss --no-header --listening --tcp --numeric sport = {port}").stdout
         assert "127.0.0.1" in listening
-        assert "*:7052" not in listening
+        assert f"*:{port}" not in listening
 
 
 def test_doctor_is_content_except_that_nat_hides_the_own_address(companies: Companies) -> None:

@@ -16,7 +16,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 from guard import VARIABLE
-from images import PATH, SCRATCH, Image, scratch_folder
+from images import PATH, SCRATCH, SCRATCH_PREFIX, Image, scratch_folder
 from machines import Machine, machines
 from waiting import wait_for
 
@@ -87,8 +87,9 @@ class Host:
         """End all its processes at once."""
         if self._container is None:
             return
-        with suppress(ProcessLookupError):
-            os.kill(self._systemd or self._container.pid, signal.SIGKILL)
+        if self._container.poll() is None:  # Otherwise another process may have its systemd's ID by now.
+            with suppress(ProcessLookupError):
+                os.kill(self._systemd or self._container.pid, signal.SIGKILL)
         self._container.wait(120)
         self._container, self._systemd = None, 0
         for group in self._groups:
@@ -132,6 +133,8 @@ class Host:
         )
 
     def _inside(self) -> list[str]:
+        assert self._container is not None
+        assert self._container.poll() is None, "the host has ended"
         return ["nsenter", "--all", "--target", str(self._systemd)]
 
     def _find_systemd(self) -> int:
@@ -162,7 +165,8 @@ def remove_abandoned() -> None:
     """Remove the folders and control groups that tests have left because their process was killed."""
     for parent in (*_control_groups(), SCRATCH):
         for path in parent.iterdir():
-            if (name := re.match(r"fabric-fl-(\d+)-\w{8}(-\d+)?$", path.name)) and not Path("/proc", name[1]).exists():
+            name = re.fullmatch(rf"{SCRATCH_PREFIX}(\d+)-\w{{8}}(-\d+)?", path.name)
+            if name and not path.is_symlink() and not Path("/proc", name[1]).exists():
                 with suppress(OSError):  # Its hosts are still shutting down, and the next run tries again.
                     shutil.rmtree(path) if parent == SCRATCH else _remove_group(path)
 

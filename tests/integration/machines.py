@@ -140,7 +140,8 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
         keepers.append(keeper)
         own = Path("/proc/self/ns/net").readlink()
         deadline = time.monotonic() + 60
-        while Path(f"/proc/{keeper.pid}/ns/net").readlink() == own and time.monotonic() < deadline:
+        while Path(f"/proc/{keeper.pid}/ns/net").readlink() == own:
+            assert time.monotonic() < deadline, "no namespace was made, and this machine's network must not change"
             time.sleep(0.01)
         return keeper.pid
 

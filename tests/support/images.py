@@ -25,6 +25,8 @@ KEPT_VARIABLE = "DEPLOYMENT_IMAGES"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 SCRATCH = Path("/var/lib")
 """Where the tests keep their folders. In /tmp, the service may write anyway."""
+SCRATCH_PREFIX = "fabric-fl-pytest-"
+"""What is left there under such a name is deleted, so it must be one that no person would choose."""
 SDK = "fabric-fl:sdk"
 _PACKAGES = "ca-certificates,dbus,python-is-python3,python3-pip,python3-venv,sudo,systemd,systemd-sysv"
 _TRUSTED = "/etc/ssl/certs/ca-certificates.crt"
@@ -127,7 +129,9 @@ class Images:
         if "debian" not in self:
             files = self._new_layer("debian", "last")
             options = ["--variant=minbase", f"--include={_PACKAGES}"]
-            subprocess.run(["debootstrap", *options, "bookworm", files], env=os.environ | {"PATH": PATH}, check=True)
+            # It mounts /proc and /sys, which would stay mounted on this machine if it were killed.
+            command = ["unshare", "--mount", "debootstrap", *options, "bookworm", files]
+            subprocess.run(command, env=os.environ | {"PATH": PATH}, check=True)
             (files / "usr/lib/python3.11/EXTERNALLY-MANAGED").unlink()  # python:3.11-slim has no such file.
             (files / "etc/hosts").write_text("127.0.0.1 localhost\n")
             (files / "etc/resolv.conf").write_text("")
@@ -205,7 +209,7 @@ def _copy(origin: Path, names: Sequence[str], target: str) -> None:
 @contextmanager
 def scratch_folder() -> Iterator[Path]:
     """Yield a folder that is deleted afterwards. Its name has this process's ID."""
-    with tempfile.TemporaryDirectory(prefix=f"fabric-fl-{os.getpid()}-", dir=SCRATCH) as folder:
+    with tempfile.TemporaryDirectory(prefix=f"{SCRATCH_PREFIX}{os.getpid()}-", dir=SCRATCH) as folder:
         yield Path(folder)
 
 

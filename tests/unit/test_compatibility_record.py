@@ -38,6 +38,25 @@ def test_the_deployments_tests_name_all_that_is_missing_in_one_line(monkeypatch,
     )
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="`make test-deployment` runs only on Linux")
+def test_only_what_an_ended_test_has_left_is_removed(tmp_path, monkeypatch):
+    scratch, groups, ended = tmp_path / "lib", tmp_path / "groups", 2**22 + 1  # Linux gives no process this ID.
+    monkeypatch.setattr("hosts.SCRATCH", scratch)
+    monkeypatch.setattr("hosts._control_groups", lambda: [groups])
+    kept = {f"fabric-fl-{ended}-hospital", f"fabric-fl-pytest-{os.getpid()}-abcd1234", "docker"}
+    link = f"fabric-fl-pytest-{ended}-linklink"
+    for parent, left in ((scratch, "abcd_234"), (groups, "abcdx234-0")):
+        for name in (*kept, f"fabric-fl-pytest-{ended}-{left}"):
+            (parent / name / "inner").mkdir(parents=True)
+        (parent / link).symlink_to("docker")
+
+    compatibility.remove_abandoned()
+
+    for parent in (scratch, groups):
+        assert {path.name for path in parent.iterdir()} == {*kept, link}
+        assert all((path / "inner").exists() for path in parent.iterdir())
+
+
 def test_the_table_says_if_a_check_of_the_deployment_has_not_passed():
     checks = [{"outcome": "passed"}, {"outcome": "skipped"}]
 

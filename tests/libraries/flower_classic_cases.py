@@ -39,7 +39,8 @@ def nothing_stays_changed(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path / "ours")
     before = dict(vars(FedAvg))
     yield
-    assert dict(vars(FedAvg)) == before
+    after = {name: value for name, value in vars(FedAvg).items() if name in before or name != "__slotnames__"}
+    assert after == before  # Python itself adds `__slotnames__` when it copies an object.
 
 
 def classic(folder, base="FedAvg", options=INITIAL, changes=()):

@@ -7,7 +7,7 @@ from collections.abc import Container, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
-from fabric_fl.aggregation.millionths import decode_metrics
+from fabric_fl.aggregation.millionths import UNRELATED, decode_metrics
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import joined
 from fabric_fl.ledger.refusals import refusals
@@ -111,6 +111,7 @@ def _read_round_progress(ledger: FLLedger, round_: Round, settlement: Settlement
     results = [attestation.result for attestation in current]
     model = ledger.model(round_.task, round_.j) if round_.status == COMMITTED else None
     refused = refusals(round_.number, round_.refused if model is None else model.refused)
+    medians = settlement.metrics if settlement else {}
     return RoundProgress(
         round=round_.number,
         j=round_.j,
@@ -123,7 +124,7 @@ def _read_round_progress(ledger: FLLedger, round_: Round, settlement: Settlement
         agreeing=max(map(results.count, results), default=0),
         q=round_.q,
         model="" if model is None else model.digest,
-        metrics=dict(settlement.metrics) if settlement else {},
+        metrics={name: value for name, value in medians.items() if not name.startswith(UNRELATED)},
         awaits=_waiting_phrase(ledger, round_, tuple(update.update.participant for update in updates)),
         refused=joined("; ", (refusal.reason for refusal in refused)),
     )

@@ -76,7 +76,7 @@ IN = {
     "data pack": {"FILE": "patients.csv", "FOLDER": "packed-too"},
     "models check": {"FILE": "patients.csv", "ours.csv": "patients.csv", ".network/org4": ".network/org3"},
     "models predict": {"FILE": "patients.csv"},
-    "models ": {"FILE": "model.flmodel"},
+    "models ": {"FILE": "model.flmodel", "study": "sick"},
     "audit export": {"FILE": "again.tar"},
     "audit verify": {"FILE": "task-1.tar"},
     "participant register": {"NAME": "Hospital", "FOLDER": ".network/org1"},

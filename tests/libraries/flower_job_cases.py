@@ -187,7 +187,7 @@ def test_participant_serve_runs_an_app(network, tmp_path):
     (network["South"].profile / "assignments.yaml").write_text(f"schema: 1\nassignments: [{rule}]")
     where = {"task": "served", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
 
-    with process(tmp_path / "South", "participant", "serve", "--profile", network["South"].profile):
+    with process(tmp_path / "South", "participant", "serve", "--monitor", "off", "--profile", network["South"].profile):
         result = fl.flower.run(app, **where, create=True, trainers=["North", "South"])
 
     assert [len(row["trainers"]) for row in result.history] == [2] * 4

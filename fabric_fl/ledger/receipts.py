@@ -43,7 +43,7 @@ _PAUSE_S = 0.25
 
 
 class ReceiptError(FabricFLError):
-    """A model's receipt cannot be had from the peers, or is not valid."""
+    """A model's receipt cannot be fetched from the peers, or is not valid."""
 
     code = "FL-RECEIPT"
     remedy = "Export the model again when the peers of more than half of the members answer."

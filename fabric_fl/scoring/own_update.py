@@ -1,8 +1,8 @@
 """Compare a member's own update with the others' on its held-out records, to notice data that differ from theirs.
 
-A member's loss alone is a weak sign of wrong labels or columns, because some records are always harder than others. Two
-losses on the same records share that chance. If all members' data are alike, the others' mean update is at least as
-good there as the member's own, since more records went into it.
+A member's loss alone is a weak sign of wrong labels or columns, because its records may simply be harder. That cancels
+out between two losses on the same records. If all members' data are alike, the others' mean update is usually at least
+as good there as the member's own, since more records went into it.
 """
 
 from __future__ import annotations
@@ -89,7 +89,7 @@ def advantage_in_round(
     examples = {update.participant: update.num_examples for row in rows for update in row}
     if member not in examples or len(examples) < FEWEST_COMPARED or (inputs.groups and unmasked is None):
         return None
-    if unmasked is not None and not unmasked.any():  # A missing number would reveal that its masks hide nothing.
+    if unmasked is not None and not unmasked.any():  # Publishing nothing would reveal that its masked update is zero.
         return 0
     updates = Held().updates(rows, base.layout.size, inputs.bound if inputs.groups else None, base.layout)
     unit, theirs = 2.0**-inputs.f, sum(examples.values()) - examples[member]

@@ -28,7 +28,7 @@ _LOSS_WEIGHT = 0.3
 _LOWEST_LOSS = 0.75
 """Below this multiple of the others' loss, a member's records are easier than theirs, which no mistake explains."""
 _MOST_RECORDS = 100
-"""Further records would make a difference of a few per cent certain, which is not worth a notice."""
+"""No more held-out records than these count, so that a large holdout does not turn a small advantage into a notice."""
 _SETBACK = 1.05
 """If the common model's loss has risen by more, some update was harmful. Every other member then prefers its own."""
 

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from fabric_fl.network.fabric.channelchange import ChannelChange
 
 F = TypeVar("F", bound=Callable[..., Any])
+_MAJORITY = "administrators of a majority of the members"
 _ORDERING_MAJORITY = "administrators of a majority of the organisations that run orderers"
 
 
@@ -51,7 +52,7 @@ def revoke(organisation: str, enrollment_id: str, file: Path, home: Path, out: O
 @_with_proposal_options
 def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
     """Propose ORGANISATION of consortium.yaml as a new member."""
-    _write_proposal(_channel_change(home).admit(organisation), file, out, "administrators of a majority of the members")
+    _write_proposal(_channel_change(home).admit(organisation), file, out, _MAJORITY)
 
 
 @channel.command(hidden=True)
@@ -59,9 +60,14 @@ def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
 @_with_proposal_options
 def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:
     """Propose to remove ORGANISATION from the channel."""
-    _write_proposal(
-        _channel_change(home).dismiss(organisation), file, out, "administrators of a majority of the members"
-    )
+    _write_proposal(_channel_change(home).dismiss(organisation), file, out, _MAJORITY)
+
+
+@channel.command()
+@_with_proposal_options
+def relist(file: Path, home: Path, out: Output) -> None:
+    """Propose policies that list the present members."""
+    _write_proposal(_channel_change(home).relist(), file, out, _MAJORITY)
 
 
 @channel.command("renew-orderer")

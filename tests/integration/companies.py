@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shlex
 import subprocess
 import sys
@@ -13,15 +14,20 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Protocol
 
+from fabric_protos.common.common_pb2 import Block
 from operators_page import blocks
 from task_processes import finish
 from waiting import wait_for
 
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
+from hlf import policydsl
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.channel.policies import SignaturePolicy
 
 HERE = Path(__file__).parent
 FOUNDERS = ("org1", "org2", "org3")
 NEWCOMER = "org4"
+OWN = "--profile .network/$ORG"
 
 
 class Place(Protocol):
@@ -115,6 +121,21 @@ class Company:
         """Return who decides with the others, as this company's peer has it."""
         return list(self.query("consortium:Read")["organisations"])
 
+    def channel(self) -> ChannelConfig:
+        """Return the channel's configuration, as this company's peer has it."""
+        self.shell(". .network/$ORG/env; peer channel fetch config config.block -c fl")
+        return ChannelConfig.from_block(Block.FromString((self.machine.folder / "config.block").read_bytes()))
+
+    def lists(self) -> dict[str, tuple[int, list[str]]]:
+        """Return those of the channel's busiest policies that are lists: the signatures needed, and the signers."""
+        channel = self.channel()
+        policies = {name: channel.policy(name) for name in ("Endorsement", "Readers", "Writers")}
+        return {
+            name: (policy.envelope.rule.n_out_of.n, re.findall(r"'(.*?)'", policydsl.to_string(policy.envelope)))
+            for name, policy in policies.items()
+            if isinstance(policy, SignaturePolicy)
+        }
+
     @contextmanager
     def serving(self) -> Iterator[None]:
         """Let the others read this company's blobs, as its web server does."""
@@ -146,6 +167,31 @@ class Company:
         """Have an identity of this company's ask for the chain's height."""
         script = f'. .network/$ORG/env; export CORE_PEER_MSPCONFIGPATH="$PWD/{msp}"; peer channel getinfo -c fl'
         return self.shell(script, check=False)
+
+
+def admit(host: Company, newcomer: Company, *voters: Company, options: str = "") -> None:
+    """Have `host` invite a newcomer, which joins with `options`, and admit it with the votes of `voters`."""
+    request = f"{newcomer.name}-request.fl"
+    host.shell(f"fabric-fl invite {newcomer.name} --out {newcomer.name}.fl {OWN}")
+    host.send(newcomer, f"{newcomer.name}.fl")
+    join = f"fabric-fl join {newcomer.name}.fl --out {request} {options}"
+    newcomer.shell(f"{join} --no-wait")
+    newcomer.send(host, request)
+    host.shell(f"yes | fabric-fl consortium agree {request} --inside --no-wait {OWN}")
+    agree = f"exec fabric-fl consortium agree {newcomer.name} --inside {OWN} < <(yes)"
+    finish_all(newcomer.begin(join), *(each.begin(agree) for each in (host, *voters)))
+
+
+def finish_all(*processes: subprocess.Popen[str]) -> None:
+    """Wait for scripts that must succeed."""
+    for process in processes:
+        printed, errors = process.communicate(timeout=240)
+        assert process.returncode == 0, f"{process.args}\n{printed}\n{errors}"
+
+
+def lists_of(needed: int, operators: Sequence[int], guests: Sequence[int] = ()) -> dict[str, tuple[int, list[str]]]:
+    """Return what `Company.lists` gives for the members with these numbers, of which `needed` must endorse."""
+    return {"Endorsement": (needed, [f"Org{number}MSP.peer" for number in operators])}
 
 
 class Companies(dict[str, Company]):

@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from companies import FOUNDERS, Companies, Company
+from companies import FOUNDERS, Companies, Company, lists_of
 from fabric_programs import needs_fabric
 from machines import Machine, machines, why_not
 from operators_page import example
@@ -105,6 +105,7 @@ def test_a_guest_runs_nothing_opens_no_port_and_has_no_vote(companies: Companies
         assert companies[name].status()["processes"] == []
         assert companies[name].shell("ss --no-header --listening --tcp --udp").stdout == ""
         assert companies[name].members() == MSP_IDS[:3]
+    assert companies["org1"].lists() == lists_of(2, [1, 2, 3], guests=[4, 5])
     refused = companies["org4"].shell("fabric-fl invite org9 --profile .network/org4", check=False)
     assert "guests do not decide who is a member" in refused.stderr
 
@@ -216,6 +217,7 @@ def test_a_stranger_a_revoked_certificate_and_a_dismissed_member_are_refused(com
     companies.carry_out("Leaving")
     wait_for(lambda: status_of(org4, url, ".network/org4/msp") == "403", 60)
 
+    assert org1.lists() == lists_of(2, [1, 2, 3], guests=[5])
     assert status_of(org2, url, ".network/org2/msp") == "200"
     assert store in [process["pid"] for process in org1.status()["processes"]]
     assert (
@@ -258,6 +260,7 @@ def test_the_same_search_finds_the_blobs_of_an_http_store_and_doctor_warns(
     refused = org1.shell("fabric-fl store move http://node.org1.example:8080 --profile .network/org1", check=False)
     assert "org5 could not upload to" in refused.stderr
     companies.carry_out("Leaving", Org4MSP="Org5MSP")
+    assert org1.lists() == lists_of(2, [1, 2, 3])
     org1.shell("fabric-fl store move http://node.org1.example:8080 --profile .network/org1")
     for name in FOUNDERS[1:]:  # They follow to an unencrypted store only if they name it.
         named = r"sed -i '/ca: node.org1.example/a\    blobs: http://node.org1.example:8080' network/consortium.yaml"

@@ -165,7 +165,8 @@ def test_the_doctor_finds_nothing_on_a_sound_network(folder, up):
         f"ok       {name}"
         for name in (
             *("Fabric's programs", "one version of Fabric", "disk", "certificates", "endorsement policy", "processes"),
-            *("clocks", "orderers", "heights", "approvals", "contract", "endorsement", "blob stores", "jobs"),
+            *("clocks", "orderers", "listed policies", "heights", "approvals", "contract", "endorsement"),
+            *("blob stores", "jobs"),
         )
     ]
 

@@ -6,12 +6,11 @@ The tests build on each other, in the order of this file.
 from __future__ import annotations
 
 import json
-import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from companies import Companies, Company, Folder
+from companies import OWN, Companies, Company, Folder, admit, finish_all, lists_of
 from fabric_programs import needs_fabric
 from waiting import wait_for
 
@@ -19,8 +18,6 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.supervision import Supervisor
 
 pytestmark = [*needs_fabric, pytest.mark.timeout(900)]
-
-OWN = "--profile .network/$ORG"
 
 
 @pytest.fixture(scope="module")
@@ -35,24 +32,6 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
         yield made
 
 
-def admit(host: Company, newcomer: Company, *voters: Company) -> None:
-    request = f"{newcomer.name}-request.fl"
-    host.shell(f"fabric-fl invite {newcomer.name} --out {newcomer.name}.fl {OWN}")
-    host.send(newcomer, f"{newcomer.name}.fl")
-    join = f"fabric-fl join {newcomer.name}.fl --out {request}"
-    newcomer.shell(f"{join} --no-wait")
-    newcomer.send(host, request)
-    host.shell(f"yes | fabric-fl consortium agree {request} --inside --no-wait {OWN}")
-    agree = f"exec fabric-fl consortium agree {newcomer.name} --inside {OWN} < <(yes)"
-    finish(newcomer.begin(join), *(each.begin(agree) for each in (host, *voters)))
-
-
-def finish(*processes: subprocess.Popen[str]) -> None:
-    for process in processes:
-        printed, errors = process.communicate(timeout=240)
-        assert process.returncode == 0, f"{process.args}\n{printed}\n{errors}"
-
-
 @contextmanager
 def following(*sites: Company) -> Iterator[None]:
     """Have sites follow the members' decisions, as their services would."""
@@ -65,7 +44,7 @@ def following(*sites: Company) -> Iterator[None]:
     finally:
         for site in sites:
             (site.machine.folder / "enough").touch()
-        finish(*running)
+        finish_all(*running)
     for site in sites:
         site.shell(f"fabric-fl consortium follow {OWN}")
 
@@ -105,6 +84,7 @@ def test_the_founder_of_two_is_restored_without_starting_a_second_chain(sites: C
     org1, org2 = sites["org1"], sites["org2"]
     admit(org1, org2)
     assert orderers(org1) == orderers(org2) == ["org1", "org2"]
+    assert org2.lists() == lists_of(2, [1, 2])
     assert org2.doctor() == ["warning  members: the channel has two orderers: it stops when either fails"]
     assert "peer0-org2 has newer blocks" in org1.shell("fabric-fl network restore alone --rewind", check=False).stderr
     org1.shell("fabric-fl network backup backup")
@@ -128,6 +108,7 @@ def test_a_backup_from_before_a_newcomer_follows_the_ledger_and_rejoins(sites: C
 
     assert "is now .network.damaged" in said
     assert orderers(org1) == ["org1", "org2", "org3"]
+    assert org1.lists() == lists_of(2, [1, 2, 3])
     assert org1.doctor() == []
     commits_without(org2, org1, "Restored again")
 
@@ -154,12 +135,14 @@ def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(s
 def test_a_newcomer_reads_the_whole_chain_after_the_only_founder_has_left(sites: Companies) -> None:
     org1, org2, org3, org4 = sites.values()
     org1.shell(f"fabric-fl consortium leave --yes {OWN}")
-    finish(*(site.begin(f"fabric-fl consortium dismiss Org1MSP {OWN}") for site in (org2, org3)))
+    finish_all(*(site.begin(f"fabric-fl consortium dismiss Org1MSP {OWN}") for site in (org2, org3)))
     org1.shell("fabric-fl network down")
     assert orderers(org2) == ["org2", "org3"]
+    assert org2.lists() == lists_of(2, [2, 3])
 
     admit(org2, org4, org3)
 
+    assert org4.lists() == lists_of(2, [2, 3, 4])
     assert orderers(org4) == ["org2", "org3", "org4"]
     assert len(sites.train("later", ("org2", "org3", "org4"))) == 1
     org4.shell(f"fabric-fl audit export later later.tar {OWN}")
@@ -184,6 +167,6 @@ def test_a_member_removes_its_orderer_and_needs_the_others_agreement_for_a_new_o
     assert "fabric-fl orderer agree org4" in org2.shell(f"fabric-fl consortium follow {OWN}").stderr
     assert "fabric-fl orderer agree Org4MSP" in org3.shell(f"fabric-fl todo {OWN}").stdout
     assert orderers(org2) == ["org2", "org3"]
-    finish(*(site.begin("fabric-fl orderer agree org4") for site in (org2, org3)))
+    finish_all(*(site.begin("fabric-fl orderer agree org4") for site in (org2, org3)))
     org4.shell(f"fabric-fl consortium follow {OWN}")
     commits_without(org2, org4, "Back")

@@ -118,4 +118,5 @@ def test_no_two_sets_of_rules_ever_endorse_under_one_definition(companies: Compa
     for company in companies.values():
         company.shell("fabric-fl store move --profile .network/$ORG")
     assert len(companies.train("closed", FOUNDERS)) == 1
+    assert org1.lists() == {}, "the channel keeps its implicit policies"
     assert org1.shell("fabric-fl doctor").stdout.count("warning") == 0

@@ -20,7 +20,7 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from companies import FOUNDERS, Companies, Company
+from companies import FOUNDERS, OWN, Companies, Company, lists_of
 from fabric_programs import needs_fabric
 from guard import VARIABLE
 from hosts import Host, hosts, missing_for_hosts
@@ -44,7 +44,6 @@ pytestmark = [
 ]
 
 TESTS = Path(__file__).parents[1]
-OWN = "--profile .network/$ORG"
 NEWCOMER, GUEST = "org4", "org5"
 EVERYBODY = (*FOUNDERS, NEWCOMER, GUEST)
 POD = "pod"
@@ -148,6 +147,13 @@ def await_model(site: Company, task: str, number: int) -> dict:
     return wait_for(lambda: (model := query(site, "models:Latest", task))["j"] >= number and model, 400, 1)
 
 
+def has_lists(site: Company, needed: int, operators: list[int]) -> bool:
+    """Return whether the channel lists these members and the guest; False while the site's peer restarts."""
+    with suppress(AssertionError):
+        return site.lists() == lists_of(needed, operators, guests=[5])
+    return False
+
+
 def cut_power(site: Company) -> None:
     if isinstance(site.machine, Host):
         site.machine.cut_power()
@@ -244,6 +250,7 @@ def test_a_guest_joins_and_its_service_takes_part(sites: Companies) -> None:
 
     assert "Org5MSP" in await_model(sites["org1"], "guest", 2)["included"]
     assert [each["name"] for each in guest.status()["processes"]] == ["participant-org5", "renewal"]
+    wait_for(lambda: has_lists(sites["org1"], 2, [1, 2, 3]), 120)
 
 
 @pytest.mark.skipif(not HAS_HOSTS, reason="`make test-deployment` runs the guest in a pod")
@@ -303,6 +310,7 @@ def test_the_founder_leaves_after_a_newcomer_has_added_an_orderer(sites: Compani
     org4.shell(printed("network service"))
     agree_to_tasks(org4)
     sites.carry_out("Handing over an orderer")
+    wait_for(lambda: has_lists(org4, 3, [1, 2, 3, 4]), 120)
 
     org1.shell(f"fabric-fl consortium leave --yes {OWN}")
     votes = [site.begin(f"fabric-fl consortium dismiss Org1MSP {OWN}") for site in (org2, org3)]
@@ -311,6 +319,7 @@ def test_the_founder_leaves_after_a_newcomer_has_added_an_orderer(sites: Compani
     org1.shell("fabric-fl network down --wipe")
 
     wait_for(lambda: [each["member"] for each in ask(org4, "orderer list")] == ["org2", "org3", "org4"], 120)
+    wait_for(lambda: has_lists(org4, 2, [2, 3, 4]), 120)
     create(org2, "last", EVERYBODY[1:], **MASKED)
     assert len(await_model(org2, "last", 2)["included"]) == 4
 

@@ -6,15 +6,17 @@ from collections.abc import Iterable, Sequence
 
 from config_updates import applied
 from devnet_ledgers import CHAINCODE, CHANNEL, endorsed, genesis, organizations
-from fabric_protos.common import common_pb2, configtx_pb2
+from fabric_protos.common import common_pb2, configtx_pb2, policies_pb2
 from fabric_protos.peer import transaction_pb2
 
 from fabric_fl.audit.chain import Chain
 from fabric_fl.audit.finding import Finding
 from fabric_fl.network.fabric import configupdate
 from fabric_fl.network.fabric.configupdate import update
+from hlf import policydsl
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.channel.lifecycle_tx import ChaincodeDefinition, definition_transaction
+from hlf.channel.policies import implicit_meta
 from hlf.channel.txvalidator import TxValidator
 from hlf.identity import SigningIdentity
 from hlf.ledger.kvledger import KVLedger
@@ -31,6 +33,13 @@ from hlf.protoutil import (
 
 ORDERER = organizations()[3]
 Code = transaction_pb2.TxValidationCode
+
+
+def policy_of(rule: str) -> policies_pb2.Policy:
+    """Return a signature policy or an implicit one, given in the syntax of configtx.yaml."""
+    if "(" in rule:
+        return policies_pb2.Policy(type=policies_pb2.Policy.SIGNATURE, value=policydsl.parse(rule).SerializeToString())
+    return policies_pb2.Policy(type=policies_pb2.Policy.IMPLICIT_META, value=implicit_meta(rule).SerializeToString())
 
 
 class SignedChain:

@@ -10,7 +10,9 @@ from fabric_protos.peer.lifecycle import lifecycle_pb2
 
 from fabric_fl.network.doctor import jobs
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.doctor.run_checks import Check, check_pinned_block
+from fabric_fl.network.doctor.lists import RELIST, check_lists
+from fabric_fl.network.doctor.run_checks import Check, check_pinned_block, run_check
+from fabric_fl.network.fabric.listed_policies import marked_rules
 from hlf import protoutil
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.gateway import EndorseError, EvaluateError, connect
@@ -44,6 +46,9 @@ def examine_channel(folder: str | Path) -> Iterator[Check]:
     config = ChannelConfig.from_config(channel, protoutil.unmarshal(configtx_pb2.Config, answer))
     anchors = Check("anchor peers", check_anchor_peers(config))
     yield anchors
+    if marked_rules(config.config):
+        command = f"On the machine of a member that runs `network up`, `fabric-fl {' '.join(RELIST)}`"
+        yield run_check("listed policies", lambda: list(check_lists(config.config, command)))
     for name, find in (("contract's definition", _check_definition), ("contract's process", _check_contract_answers)):
         check = Check(name, find(profile))
         yield check

@@ -8,6 +8,7 @@ from fabric_fl._text import listed
 from fabric_fl.errors import FabricFLError
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.finding import Finding, Weakness
+from fabric_fl.network.doctor.lists import RELIST, check_lists
 from fabric_fl.network.fabric.configupdate import guests_of
 from fabric_fl.network.fabric.consenters import consenters_of, fault_tolerance, local_consenter
 from fabric_fl.network.fabric.engine import local_topology
@@ -21,11 +22,21 @@ from hlf.profile import ConnectionProfile
 
 def check_members(home: Home, plan: Plan) -> list[Finding]:
     """Return a finding for each difference between consortium.yaml and the channel, and for too few orderers."""
+    config = _own_config(home, plan)
+    return [] if config is None else list(_findings(home, plan, config))
+
+
+def check_listed_policies(home: Home, plan: Plan) -> list[Finding]:
+    """Return a finding for each policy of the channel that lists other members than the channel has."""
+    config = _own_config(home, plan)
+    return [] if config is None else list(check_lists(config.config, home.command(*RELIST)))
+
+
+def _own_config(home: Home, plan: Plan) -> ChannelConfig | None:
     try:
-        config = channel_config(ConnectionProfile.load(home.organisation(plan.organisations[0].name)))
+        return channel_config(ConnectionProfile.load(home.organisation(plan.organisations[0].name)))
     except (FabricFLError, OSError):
-        return []  # Other checks find a missing profile, and a peer that does not answer.
-    return list(_findings(home, plan, config))
+        return None  # Other checks find a missing profile, and a peer that does not answer.
 
 
 def former_members(home: Home, plan: Plan) -> set[str]:

@@ -52,55 +52,57 @@ def examine(home: str | Path = ".network") -> Iterator[Check]:
         return
     if plan.engine == "fabric":
         needed = CLIENT_PROGRAMS if plan.runtime == "docker" else FABRIC_PROGRAMS
-        yield _run_check("Fabric's programs", lambda: programs.check_installed(os.environ, needed, place))
-        yield _run_check("one version of Fabric", lambda: programs.check_versions(os.environ, place))
-    yield _run_check("disk", lambda: _check_disks(place, plan))
-    yield _run_check("certificates", lambda: _check_certificates(place))
-    yield _run_check("endorsement policy", lambda: policy.check_policy(consortium))
+        yield run_check("Fabric's programs", lambda: programs.check_installed(os.environ, needed, place))
+        yield run_check("one version of Fabric", lambda: programs.check_versions(os.environ, place))
+    yield run_check("disk", lambda: _check_disks(place, plan))
+    yield run_check("certificates", lambda: _check_certificates(place))
+    yield run_check("endorsement policy", lambda: policy.check_policy(consortium))
     if plan.runtime == "docker":
-        docker = _run_check("Docker", lambda: programs.check_docker(os.environ))
+        docker = run_check("Docker", lambda: programs.check_docker(os.environ))
         yield docker
         if docker.findings:
             return
     supervisor = runner_of(place)
     if not supervisor.is_running():
-        yield _run_check("ports", lambda: check_ports(place, plan))
+        yield run_check("ports", lambda: check_ports(place, plan))
         yield Check("processes", (service.network_is_down(place),))
         return
     yield from _examine_service(place)
-    yield _run_check("processes", lambda: check_processes(place, supervisor))
-    yield _run_check(
+    yield run_check("processes", lambda: check_processes(place, supervisor))
+    yield run_check(
         "clocks", lambda: ledger.check_clocks(ledger.clocks(place, plan), datetime.datetime.now(datetime.UTC))
     )
     if plan.engine == "fabric":
-        yield _run_check("orderers", lambda: ledger.check_raft_quorum(ledger.orderers(place, plan), place))
+        yield run_check("orderers", lambda: ledger.check_raft_quorum(ledger.orderers(place, plan), place))
     if plan.engine == "fabric" and plan.here and plan.organisations:
-        yield _run_check("members", lambda: members.check_members(place, plan))
+        yield run_check("members", lambda: members.check_members(place, plan))
+    if plan.engine == "fabric" and plan.organisations:
+        yield run_check("listed policies", lambda: members.check_listed_policies(place, plan))
     heights = ledger.heights(place, plan)
-    yield _run_check("heights", lambda: ledger.check_heights(heights))
+    yield run_check("heights", lambda: ledger.check_heights(heights))
     approvals = ledger.approvals(place, plan)
-    yield _run_check("approvals", lambda: ledger.check_approvals(approvals, consortium.chaincode))
+    yield run_check("approvals", lambda: ledger.check_approvals(approvals, consortium.chaincode))
     if plan.engine == "fabric" and approvals:
-        yield _run_check("contract", lambda: _check_contract(place))
+        yield run_check("contract", lambda: _check_contract(place))
     others = [
         each for each in consortium.organisations if each not in plan.organisations and approvals.get(each.msp_id)
     ]
-    yield _run_check(
+    yield run_check(
         "endorsement", lambda: ledger.check_endorsement(readiness.probe(place, plan), place, others, heights)
     )
-    yield _run_check("blob stores", lambda: _check_stores(place, plan))
-    yield _run_check("jobs", lambda: jobs.problems(place, plan))
+    yield run_check("blob stores", lambda: _check_stores(place, plan))
+    yield run_check("jobs", lambda: jobs.problems(place, plan))
 
 
 def _examine_service(place: Home) -> Iterator[Check]:
     if (unit := InstalledUnit.find(place)) is not None:
-        yield _run_check("service", lambda: service.check_unit(unit))
+        yield run_check("service", lambda: service.check_unit(unit))
 
 
 def _examine_guest(place: Home, plan: Plan) -> Iterator[Check]:
     """Run the checks for a guest: a member without nodes, which uses the peers of another member, its operator."""
-    yield _run_check("disk", lambda: _check_disks(place, plan))
-    yield _run_check("certificates", lambda: _check_certificates(place))
+    yield run_check("disk", lambda: _check_disks(place, plan))
+    yield run_check("certificates", lambda: _check_certificates(place))
     yield from _examine_service(place)
     with suppress(FabricFLError):  # The next check finds a missing profile.
         yield check_pinned_block(ConnectionProfile.load(place.organisation(plan.guests[0].name)))
@@ -110,8 +112,8 @@ def _examine_guest(place: Home, plan: Plan) -> Iterator[Check]:
         "your operator",
         tuple(Finding(f"no proposal is endorsed through its peer: {each}", remedy) for each in problems),
     )
-    yield _run_check("blob stores", lambda: _check_stores(place, plan))
-    yield _run_check("jobs", lambda: jobs.problems(place, plan))
+    yield run_check("blob stores", lambda: _check_stores(place, plan))
+    yield run_check("jobs", lambda: jobs.problems(place, plan))
 
 
 def check_pinned_block(profile: ConnectionProfile) -> Check:
@@ -207,7 +209,8 @@ def check_processes(place: Home, supervisor: Runner) -> list[Finding]:
     ]
 
 
-def _run_check(name: str, find: Callable[[], list[Finding]]) -> Check:
+def run_check(name: str, find: Callable[[], list[Finding]]) -> Check:
+    """Return the result of the check `find`, with its problems apart from its warnings."""
     findings = find()
     return Check(
         name,

@@ -21,10 +21,11 @@ from cryptography.exceptions import InvalidSignature
 from fabric_protos.common import common_pb2, configtx_pb2
 
 from fabric_fl.network.errors import ExchangeError
-from fabric_fl.network.fabric.configupdate import config_of
+from fabric_fl.network.fabric.configupdate import config_of, with_change
 from fabric_fl.network.fabric.enrolment import write_dir_atomically
 from fabric_fl.network.fabric.genesis import make_genesis
 from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.listed_policies import unlist
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Authority, Topology
 from fabric_fl.network.plan import Plan
@@ -267,14 +268,17 @@ def store_genesis(
 def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
     """Raise `ExchangeError` unless a received genesis block's configuration equals one generated on this machine.
 
-    A founding member uses this check so that it need not trust the machine that created the block.
+    A founding member uses this check so that it need not trust the machine that created the block. That machine may
+    have an earlier release, whose implicit policies accept the same signers as today's lists.
     """
     rendered = layout.root / "rendered.block"
     make_genesis(tools, plan.consortium, topology, layout, rendered)
-    if founded != config_of(rendered.read_bytes()):
+    agreed = config_of(rendered.read_bytes())
+    if founded not in (agreed, with_change(agreed, unlist)):
         raise ExchangeError(
             "the first block holds another configuration than consortium.yaml and the parts here give",
-            remedy="Do not join: compare consortium.yaml, the fingerprints of all parts and the versions of Fabric.",
+            remedy="Do not join: compare consortium.yaml, the fingerprints of all parts, and the versions of Fabric "
+            "and fabric-fl.",
         )
     rendered.unlink()
 

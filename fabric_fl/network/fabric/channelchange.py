@@ -8,7 +8,7 @@ from pathlib import Path
 from fabric_protos.common import configtx_pb2
 
 from fabric_fl.network.errors import NetworkError
-from fabric_fl.network.fabric import bootstrap_bundle, configupdate
+from fabric_fl.network.fabric import bootstrap_bundle, configupdate, listed_policies
 from fabric_fl.network.fabric.channel import admin_environment
 from fabric_fl.network.fabric.configupdate import config_of, update
 from fabric_fl.network.fabric.enrolment import Enrolment, authority_of, enrol_all
@@ -77,6 +77,14 @@ class ChannelChange:
     def dismiss(self, organisation: str) -> bytes:
         """Return an unsigned channel update that removes an organisation from the channel."""
         return self._change_members(configupdate.dismiss(self._msp_id(organisation)))
+
+    def relist(self) -> bytes:
+        """Return an unsigned channel update that lets the policies which list the members name the present ones.
+
+        Raises:
+            NetworkError: No list is stale.
+        """
+        return self._build_config_update(listed_policies.relist)
 
     def renew_orderer(self, name: str) -> bytes:
         """Issue an orderer a new TLS certificate as `tls.new`, and return the unsigned channel update that adopts it.

@@ -22,6 +22,7 @@ from google.protobuf.message import DecodeError
 
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.errors import NetworkError
+from fabric_fl.network.fabric import listed_policies
 from fabric_fl.reporting.motions import orderers_first
 from hlf import policydsl
 from hlf.channel.configdelta import compute_update
@@ -120,6 +121,7 @@ def keeping_guests_out(change: Change, endorsement: str) -> Change:
 
     Fabric's implicit policies, such as MAJORITY Endorsement, also count guests, the members without peers. So while a
     channel has guests, these policies list the other members instead. A custom signature policy is left unchanged.
+    A policy that is marked as a list (`listed_policies`) lists the members even without guests.
 
     Args:
         change: Admits or dismisses a member.
@@ -136,9 +138,11 @@ def keeping_guests_out(change: Change, endorsement: str) -> Change:
             meta = policies_pb2.ImplicitMetaPolicy.FromString(policies[name].policy.value)
             if meta.sub_policy in ("Admins", _ENDORSEMENT):
                 ours[name] = (policies_pb2.ImplicitMetaPolicy.Rule.Name(meta.rule).lower(), meta.sub_policy)
+        lists = listed_policies.plain_lists(config)
         change(config)
         for name, rule in ours.items():
             policies[name].policy.CopyFrom(_majority_policy(config, *rule))
+        listed_policies.write_lists(config, lists)
 
     return both
 

@@ -9,6 +9,7 @@ import yaml
 
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Consortium
 from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.listed_policies import mark_of, new_list
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Authority, Topology
 from hlf.mspdir import make_private
@@ -67,11 +68,7 @@ def settings(
                 "Orderer": _orderer_section(consortium, topology, layout),
                 "Application": {
                     "Organizations": _application_organisation_entries(consortium, layout),
-                    "Policies": {
-                        **_meta_policies(),
-                        "Endorsement": _endorsement_policy(consortium.endorsement),
-                        "LifecycleEndorsement": _implicit_meta_policy("MAJORITY Endorsement"),
-                    },
+                    "Policies": _application_policies(consortium),
                     "Capabilities": {application_capability: True},
                 },
             }
@@ -161,10 +158,19 @@ def _application_organisation_entries(consortium: Consortium, layout: Layout) ->
     ]
 
 
-def _endorsement_policy(requested: str) -> dict[str, str]:
-    if requested in ("majority", "all", "any"):
-        return _implicit_meta_policy(f"{requested.upper()} Endorsement")
-    return _signature_policy(requested)
+def _application_policies(consortium: Consortium) -> dict[str, dict[str, str]]:
+    """Return the policies of the Application section. Those that peers evaluate most often list the members."""
+    policies = {**_meta_policies(), "LifecycleEndorsement": _implicit_meta_policy("MAJORITY Endorsement")}
+    if consortium.endorsement in ("majority", "all", "any"):
+        policies |= _list_with_mark("Endorsement", consortium.endorsement.upper(), consortium)
+    else:
+        policies["Endorsement"] = _signature_policy(consortium.endorsement)
+    return policies
+
+
+def _list_with_mark(name: str, rule: str, consortium: Consortium) -> dict[str, dict[str, str]]:
+    members, mark = new_list(name, rule, consortium.msp_ids)
+    return {name: _signature_policy(members), mark_of(name): _implicit_meta_policy(mark)}
 
 
 def _meta_policies() -> dict[str, dict[str, str]]:

@@ -28,6 +28,7 @@ from fabric_fl.network.errors import InvitationError
 from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.config_signing import ChannelMembers, is_signed, part_of_newcomer, sign
 from fabric_fl.network.fabric.configupdate import guests_of, orderer_owner_error
+from fabric_fl.network.fabric.listed_policies import marked_rules
 from fabric_fl.network.fabric.open_network import open_network
 from fabric_fl.network.fabric.topology import known_orderers, load_topology
 from fabric_fl.network.membership import address_check
@@ -557,7 +558,9 @@ class Members:
             return "The change was submitted to the channel's orderers."
         late = [who for who, text in signatures.items() if not is_signed(text, change)]
         if late:
-            return f"The channel has changed since {', '.join(late)} agreed, so they must agree again."
+            again = f"The channel has changed since {', '.join(late)} agreed, so they must agree again."
+            # An earlier release does not update the channel's lists of members, and so signs another update.
+            return f"{again} For that, they need fabric-fl 0.5.0 or later." if marked_rules(now.config) else again
         if motion.subject in now.orderer_organizations and len(now.orderer_organizations) == 2:
             return "Only two members run orderers, so both must agree to a change of these, even the one that leaves."
         return "The channel's policy needs more signatures than there are votes: one more member must agree."

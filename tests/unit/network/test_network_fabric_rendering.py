@@ -190,18 +190,19 @@ def test_external_chaincode_process_is_not_started(engine, home):
 
 
 @pytest.mark.parametrize(
-    ("asked", "rendered"),
+    ("asked", "rule", "mark"),
     [
-        ("majority", {"Type": "ImplicitMeta", "Rule": "MAJORITY Endorsement"}),
-        ("all", {"Type": "ImplicitMeta", "Rule": "ALL Endorsement"}),
-        ("any", {"Type": "ImplicitMeta", "Rule": "ANY Endorsement"}),
-        ("AND('Org1MSP.peer', 'Org2MSP.peer')", {"Type": "Signature", "Rule": "AND('Org1MSP.peer', 'Org2MSP.peer')"}),
+        ("majority", "OutOf(2, 'Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')", "MAJORITY Members"),
+        ("all", "AND('Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')", "ALL Members"),
+        ("any", "OR('Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')", "ANY Members"),
+        ("AND('Org1MSP.peer', 'Org2MSP.peer')", "AND('Org1MSP.peer', 'Org2MSP.peer')", None),
     ],
 )
-def test_the_channels_endorsement_policy_is_the_consortiums(asked, rendered, home):
-    consortium = replace(Consortium.default(2), endorsement=asked)
+def test_the_channels_endorsement_policy_is_the_consortiums(asked, rule, mark, home):
+    policies = channel(replace(Consortium.default(3), endorsement=asked), home)["Application"]["Policies"]
 
-    assert channel(consortium, home)["Application"]["Policies"]["Endorsement"] == rendered
+    assert policies["Endorsement"] == {"Type": "Signature", "Rule": rule}
+    assert policies.get("ListedEndorsement") == (mark and {"Type": "ImplicitMeta", "Rule": mark})
 
 
 def test_every_organisation_has_an_anchor_peer_and_policies_of_its_own(home):

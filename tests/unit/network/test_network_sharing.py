@@ -7,8 +7,10 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
+import yaml
 from cryptography.hazmat.primitives.asymmetric import ec
 from fabric_protos.common import common_pb2, configtx_pb2
+from signed_chains import policy_of
 
 from fabric_fl.network import Consortium, ConsortiumError, ExchangeError, NetworkChangedError, up
 from fabric_fl.network.consortium import Address
@@ -34,14 +36,24 @@ CONSORTIUM = replace(
     ),
 )
 TOPOLOGY = Topology.of(CONSORTIUM, {name: 20_000 + index for index, name in enumerate(local_ports(CONSORTIUM))})
+EARLIER_POLICIES = {
+    "Readers": "ANY Readers",
+    "Writers": "ANY Writers",
+    "Admins": "MAJORITY Admins",
+    "Endorsement": "MAJORITY Endorsement",
+    "LifecycleEndorsement": "MAJORITY Endorsement",
+}
+EVERYBODY = "ID: Org1MSP\nID: Org2MSP\nID: Org3MSP"
 
 
-def genesis(says, nonce=0):
+def genesis(says, rules=EARLIER_POLICIES, nonce=0):
     config = configtx_pb2.Config()
     for organisation in CONSORTIUM.organisations:
         if f"ID: {organisation.msp_id}" in says:
             config.channel_group.groups["Application"].groups[organisation.msp_id].mod_policy = "Admins"
-    config.channel_group.mod_policy = "MAJORITY" if "MAJORITY Endorsement" in says else "ANY"
+    policies = config.channel_group.groups["Application"].policies
+    for name, rule in rules.items():
+        policies[name].policy.CopyFrom(policy_of(rule))
     header = common_pb2.ChannelHeader(type=common_pb2.CONFIG, channel_id="fl", tx_id=str(nonce))
     payload = common_pb2.Payload(
         header=common_pb2.Header(channel_header=header.SerializeToString()),
@@ -60,7 +72,9 @@ class Tools:
     def run(self, _program, *arguments):
         path = arguments[arguments.index("-outputBlock") + 1]
         folder = arguments[arguments.index("-configPath") + 1]
-        path.write_bytes(genesis((folder / "configtx.yaml").read_text(), self.nonce))
+        text = (folder / "configtx.yaml").read_text()
+        policies = yaml.safe_load(text)["Profiles"]["Channel"]["Application"]["Policies"]
+        path.write_bytes(genesis(text, {name: policy["Rule"] for name, policy in policies.items()}, self.nonce))
 
     def version(self):
         return 3, 1, 5
@@ -137,9 +151,26 @@ def test_genesis_block_is_accepted_if_it_matches_the_local_rendering(founded):
     assert json.loads(other.pack())["genesis"] is None, "only the founder hands it on"
 
 
-def test_a_first_block_with_another_configuration_is_refused(founded):
+def test_a_first_block_with_an_earlier_releases_implicit_policies_is_accepted(founded):
     founder, other, _ = founded
-    founder.layout.genesis.write_bytes(genesis("ID: Org1MSP\nID: Org2MSP\nID: Org3MSP\nANY Endorsement"))
+    founder.layout.genesis.write_bytes(genesis(EVERYBODY))
+
+    other.unpack(founder.pack())
+
+    assert other.layout.genesis.read_bytes() == founder.layout.genesis.read_bytes()
+
+
+@pytest.mark.parametrize(
+    "changes",
+    [
+        {"Endorsement": "ANY Endorsement"},
+        {"Endorsement": "OR('Org1MSP.peer')", "ListedEndorsement": "MAJORITY Members"},
+        {"Endorsement": "OutOf(2, 'Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')"},  # Without its mark, it goes stale.
+    ],
+)
+def test_a_first_block_with_another_configuration_is_refused(founded, changes):
+    founder, other, _ = founded
+    founder.layout.genesis.write_bytes(genesis(EVERYBODY, EARLIER_POLICIES | changes))
 
     with pytest.raises(ExchangeError, match=r"another configuration than consortium\.yaml and the parts here give"):
         other.unpack(founder.pack())
@@ -152,7 +183,7 @@ def test_a_first_block_with_another_configuration_is_refused(founded):
 
 def test_a_first_block_that_leaves_a_third_party_out_is_refused(founded):
     founder, other, _ = founded
-    founder.layout.genesis.write_bytes(genesis("ID: Org1MSP\nID: Org2MSP\nMAJORITY Endorsement"))
+    founder.layout.genesis.write_bytes(genesis("ID: Org1MSP\nID: Org2MSP"))
 
     with pytest.raises(ExchangeError, match="another configuration"):
         other.unpack(founder.pack())

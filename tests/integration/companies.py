@@ -169,19 +169,6 @@ class Company:
         return self.shell(script, check=False)
 
 
-def admit(host: Company, newcomer: Company, *voters: Company, options: str = "") -> None:
-    """Have `host` invite a newcomer, which joins with `options`, and admit it with the votes of `voters`."""
-    request = f"{newcomer.name}-request.fl"
-    host.shell(f"fabric-fl invite {newcomer.name} --out {newcomer.name}.fl {OWN}")
-    host.send(newcomer, f"{newcomer.name}.fl")
-    join = f"fabric-fl join {newcomer.name}.fl --out {request} {options}"
-    newcomer.shell(f"{join} --no-wait")
-    newcomer.send(host, request)
-    host.shell(f"yes | fabric-fl consortium agree {request} --inside --no-wait {OWN}")
-    agree = f"exec fabric-fl consortium agree {newcomer.name} --inside {OWN} < <(yes)"
-    finish_all(newcomer.begin(join), *(each.begin(agree) for each in (host, *voters)))
-
-
 def finish_all(*processes: subprocess.Popen[str]) -> None:
     """Wait for scripts that must succeed."""
     for process in processes:

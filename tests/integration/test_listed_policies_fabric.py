@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
-from companies import OWN, Companies, Company, Folder, admit, finish_all, lists_of
+from companies import OWN, Companies, Company, Folder, finish_all, lists_of
 from fabric_programs import needs_fabric
 from waiting import wait_for
 
@@ -35,6 +35,20 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
             stack.callback(made[name].shell, "fabric-fl network down", check=False)
             stack.callback(made[name].end_jobs)
         yield made
+
+
+def admit(host: Company, newcomer: Company, *voters: Company, options: str = "") -> None:
+    """Have `host` and `voters` admit a newcomer without an orderer, which joins with `options`."""
+    host.shell(f"fabric-fl invite {newcomer.name} --no-orderer --out {newcomer.name}.fl {OWN}")
+    host.send(newcomer, f"{newcomer.name}.fl")
+    join = f"fabric-fl join {newcomer.name}.fl {options}"
+    newcomer.shell(f"{join} --no-wait")
+    newcomer.send(host, "request.fl")
+    host.shell(f"yes | fabric-fl consortium agree request.fl --inside --no-wait {OWN}")
+    for voter in voters:
+        wait_for(lambda voter=voter: not all(each["carried"] for each in voter.query("consortium:Motions")), 60)
+        voter.shell(f"yes | fabric-fl consortium agree {newcomer.name} --inside --no-wait {OWN}")
+    finish_all(newcomer.begin(join), *(each.begin(f"fabric-fl consortium follow {OWN}") for each in (host, *voters)))
 
 
 def change_by_hand(sites: Companies, change: configupdate.Change) -> None:
@@ -73,12 +87,11 @@ def test_doctor_finds_a_member_that_was_added_by_hand_and_relist_adds_it(sites: 
     change_by_hand(sites, lambda config: config.channel_group.groups["Application"].groups["Org3MSP"].CopyFrom(group))
 
     said = org2.shell("fabric-fl doctor", check=False)
+    sites.carry_out(BY_HAND)
+
     assert said.returncode == 1
     assert "problem  listed policies: the channel's policy Endorsement does not list Org3MSP\n" in said.stdout
     assert "`fabric-fl channel relist relist.tx` writes the update that repairs it" in said.stdout
-
-    sites.carry_out(BY_HAND)
-
     wait_for(lambda: org1.lists() == org2.lists() == lists_of(2, [1, 2, 3], guests=[4]), 60)
     assert "Nothing is left to do" in org1.shell("fabric-fl channel relist again.tx", check=False).stderr
 

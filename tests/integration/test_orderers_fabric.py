@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from companies import OWN, Companies, Company, Folder, admit, finish_all, lists_of
+from companies import OWN, Companies, Company, Folder, finish_all, lists_of
 from fabric_programs import needs_fabric
 from waiting import wait_for
 
@@ -30,6 +30,18 @@ def sites(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
             stack.callback(made[name].shell, "fabric-fl network down", check=False)
             stack.callback(made[name].end_jobs)
         yield made
+
+
+def admit(host: Company, newcomer: Company, *voters: Company) -> None:
+    request = f"{newcomer.name}-request.fl"
+    host.shell(f"fabric-fl invite {newcomer.name} --out {newcomer.name}.fl {OWN}")
+    host.send(newcomer, f"{newcomer.name}.fl")
+    join = f"fabric-fl join {newcomer.name}.fl --out {request}"
+    newcomer.shell(f"{join} --no-wait")
+    newcomer.send(host, request)
+    host.shell(f"yes | fabric-fl consortium agree {request} --inside --no-wait {OWN}")
+    agree = f"exec fabric-fl consortium agree {newcomer.name} --inside {OWN} < <(yes)"
+    finish_all(newcomer.begin(join), *(each.begin(agree) for each in (host, *voters)))
 
 
 @contextmanager

@@ -27,7 +27,7 @@ _MAX_MESSAGE = (1 << 31) - 1
 def server(port: int, weights: int, clients: int, rounds: int) -> None:
     """Average the clients' models in each round, without evaluating them."""
     from flwr.common import ndarrays_to_parameters  # type: ignore[import-not-found]
-    from flwr.server import ServerConfig, start_server, strategy  # type: ignore[import-not-found]
+    from flwr.server import Server, ServerConfig, SimpleClientManager, start_server, strategy  # type: ignore[import-not-found]
 
     ends = []
 
@@ -39,16 +39,19 @@ def server(port: int, weights: int, clients: int, rounds: int) -> None:
             ends.append(time.monotonic())
             return aggregated
 
+    timed = Timed(
+        fraction_evaluate=0.0,
+        min_fit_clients=clients,
+        min_available_clients=clients,
+        initial_parameters=ndarrays_to_parameters(line_model.initial(weights)),
+    )
+    averaging = Server(client_manager=SimpleClientManager(), strategy=timed)
+    averaging.set_max_workers(clients)  # On two cores, it would otherwise serve only six clients at a time.
     start_server(
         server_address=f"127.0.0.1:{port}",
+        server=averaging,
         config=ServerConfig(num_rounds=rounds),
         grpc_max_message_length=_MAX_MESSAGE,
-        strategy=Timed(
-            fraction_evaluate=0.0,
-            min_fit_clients=clients,
-            min_available_clients=clients,
-            initial_parameters=ndarrays_to_parameters(line_model.initial(weights)),
-        ),
     )
     print(json.dumps({"version": version("flwr"), "ends": ends}))
 

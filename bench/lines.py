@@ -5,7 +5,7 @@ from __future__ import annotations
 import socket
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 
 _PIECE = 1 << 16
@@ -19,6 +19,7 @@ class Direction:
     Attributes:
         carried: The bytes that it has carried.
         breaks: The number of connections that it has broken.
+        busy: The start and the end of each period in which it carried bytes at its rate, on `time.monotonic`.
 
     Args:
         rate: Bytes per second; None for no limit.
@@ -30,6 +31,7 @@ class Direction:
         self._lock = threading.Lock()
         self._free_at = 0.0
         self.carried = self.breaks = 0
+        self.busy: list[tuple[float, float]] = []
 
     def book(self, count: int) -> float:
         """Book the line for `count` bytes, and return the value of `time.monotonic` at which they have passed.
@@ -43,7 +45,10 @@ class Direction:
                 raise ConnectionError("the line broke")
             self.carried += count
             if self.rate is not None:
-                self._free_at = max(self._free_at, time.monotonic() - _CREDIT_S) + count / self.rate
+                start = max(self._free_at, time.monotonic() - _CREDIT_S)
+                since = self.busy.pop()[0] if self.busy and start == self._free_at else start
+                self._free_at = start + count / self.rate
+                self.busy.append((since, self._free_at))
             return self._free_at
 
 
@@ -52,6 +57,15 @@ class Line:
 
     def __init__(self, up: float | None = None, down: float | None = None, breaks_after: int | None = None) -> None:
         self.up, self.down = Direction(up, breaks_after), Direction(down, breaks_after)
+
+
+def busy_seconds(directions: Iterable[Direction], start: float, end: float) -> float:
+    """Return the seconds between two moments in which at least one of these directions carried bytes."""
+    seconds, counted_until = 0.0, start
+    for since, until in sorted(period for direction in directions for period in direction.busy):
+        seconds += max(0.0, min(until, end) - max(since, counted_until))
+        counted_until = max(counted_until, until)
+    return seconds
 
 
 @contextmanager

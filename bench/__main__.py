@@ -52,6 +52,8 @@ def main() -> None:
     given = parser.parse_args()
     if unknown := set(given.parts) - set(PARTS):
         parser.error(f"no such part: {', '.join(sorted(unknown))}; there are {', '.join(PARTS)}")
+    if lacking := [f"{part}: {reason}" for part, reason in _lacking().items() if part in given.parts]:
+        parser.error(f"cannot measure {lacking[0]}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
     if not given.table:
         for part in given.parts or [part for part in possible() if given.all or part in results.MAIN]:
@@ -63,14 +65,22 @@ def main() -> None:
 
 def possible() -> list[str]:
     """Return the names of the benchmarks that can run here; report those that lack Flower or Fabric on stderr."""
-    has_flower = (masking.FLOWER in os.environ, f"{masking.FLOWER} names no Python with flwr")
-    needed = dict.fromkeys(("flower", "large model"), has_flower)
-    for part in ("rounds on Fabric", "organisations on Fabric"):
-        needed[part] = (growth.has_fabric(), "Fabric's peer is not on PATH or in FABRIC_BIN")
-    for part, (is_there, reason) in needed.items():
-        if not is_there:
-            _print_progress(f"no {part}: {reason}")
-    return [part for part in PARTS if needed.get(part, (True, ""))[0]]
+    lacking = _lacking()
+    for part, reason in lacking.items():
+        _print_progress(f"no {part}: {reason}")
+    return [part for part in PARTS if part not in lacking]
+
+
+def _lacking() -> dict[str, str]:
+    """Return what each benchmark lacks that cannot run here, by its name."""
+    lacking = {}
+    if masking.FLOWER not in os.environ:
+        parts = ("flower", "large model", "ten on slow lines")
+        lacking |= dict.fromkeys(parts, f"{masking.FLOWER} names no Python with flwr")
+    if not growth.has_fabric():
+        parts = ("rounds on Fabric", "organisations on Fabric")
+        lacking |= dict.fromkeys(parts, "Fabric's peer is not on PATH or in FABRIC_BIN")
+    return lacking
 
 
 def rounds() -> list[Result]:
@@ -187,6 +197,7 @@ PARTS: Mapping[str, Callable[[], list[Result]]] = {
     "quality of trees": quality,
     "flower": masking.flower,
     "large model": large_model.measure,
+    "ten on slow lines": large_model.ten_members,
     "traffic": large_model.traffic,
 }
 

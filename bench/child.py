@@ -3,18 +3,30 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 import sys
+from collections.abc import Mapping
+from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
+
+
+def python_path(checkout: Path) -> dict[str, str]:
+    """Return the environment variable with which Python imports fabric-fl's packages from a checkout."""
+    return {"PYTHONPATH": os.pathsep.join(str(checkout / part) for part in ("", "chaincode", "device"))}
 
 
 class Child:
     """Run `python -m MODULE ARGUMENTS…` as a context manager, which stops the process on exit."""
 
-    def __init__(self, module: str, *arguments: str) -> None:
+    def __init__(
+        self, module: str, *arguments: str, folder: Path | None = None, environment: Mapping[str, str] | None = None
+    ) -> None:
         command = [sys.executable, "-m", module, *arguments]
-        self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self._process = subprocess.Popen(
+            command, cwd=folder, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+        )
 
     @property
     def pid(self) -> int:

@@ -6,7 +6,23 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-_TEXT = """\
+ENGINES = {"devnet": "devnet", "fabric": "Hyperledger Fabric"}
+ROUNDS, TIMES = 4, 3
+"""A figure of a scored round is the median of `TIMES` runs, and each run gives the mean of `ROUNDS` rounds."""
+FIGURES = TIME, PROCESSOR, TRANSACTIONS, COMMITS = "seconds", "processor seconds", "transactions", "commit transactions"
+
+_PART = re.compile(r"scored round of (\d+) on (\w+), batch timeout (\d+) ms")
+_BY_ORGANISATIONS = """\
+## Cost by organisations
+
+All organisations train a tiny model with numpy, and at most seven validate and score, so nearly all of this cost is the
+protocol's. Processor time is that of all jobs and of the whole network. In production, each organisation bears its
+share on its own machine. A figure is the median of {times} runs, each of which gives the mean of {rounds} rounds.
+
+| ledger | organisations | time | processor time | for each organisation | transactions | commit transactions |
+|---|--:|--:|--:|--:|--:|--:|
+{rows}"""
+_BY_SIZE = """\
 ## Cost by model size
 
 Three organisations train a dense network on 256 examples each, on devnet and without scores. The times are medians of
@@ -14,58 +30,33 @@ seven or more rounds.
 
 | model | a verified round | TensorFlow Federated's simulation |
 |--:|--:|--:|
-{by_size}
-
-| a round | |
-|---|--:|
-| with scores, 0.1 MB | {scored[0]} ms |
-| masked, 10 MB | {masked[0]} ms |
-| on Hyperledger Fabric, 0.1 MB | {fabric[0]} ms |
-| the same with a block every 0.5 s | {slow_blocks[0]} ms |
-
-## Cost by organisations
-
-The figures are the processor time of a round for each organisation, with its share of the network. The model has
-0.1 MB. It is trained with numpy on devnet, where at most seven organisations validate, and with Keras on Fabric.
-
-| organisations | on devnet | on Hyperledger Fabric |
-|--:|--:|--:|
-{by_organisations}
-
-## Other figures
-
-- Masking an update of 100 MB for 5 organisations takes {masking[0]} ms, and {masking[1]} ms in Flower's SecAgg+
-  client, in the best of three runs.
-- A million rows of text are read and checked in {reading[0]} ms with the extra `polars`; pandas only reads them, in
-  {reading[1]} ms."""
-_NOTED = {
-    "scored": "round with scoring / TFF round, 0.1 MB",
-    "masked": "masked round / plain round, 10 MB",
-    "fabric": "Fabric: round / its 3 transactions, 0.1 MB",
-    "slow_blocks": "Fabric, a block every 0.5 s: round / its 3 transactions, 0.1 MB",
-    "masking": "mask an update of 100 MB for 5 organisations / Flower's SecAgg+ client",
-    "reading": "read 1,000,000 rows / pandas.read_csv",
-}
-_EACH = (
-    "devnet: processor time of a round for each of {} organisations",
-    "Fabric: processor time of a round for each of {} organisations, 0.1 MB",
-)
+{rows}"""
 
 
-def text(parts: Mapping[str, Any]) -> str:
-    """Return Markdown tables of a round's cost by model size and number of organisations, from results.json."""
+def part_name(engine: str, count: int, block_ms: int) -> str:
+    """Return the name under which the cost of a scored round of `count` organisations is saved."""
+    return f"scored round of {count} on {engine}, batch timeout {block_ms} ms"
+
+
+def text(parts: Mapping[str, Any], commit: str) -> str:
+    """Return Markdown tables of a round's cost, from those parts of results.json that were measured at one commit."""
+    parts = {name: part for name, part in parts.items() if part["commit"] == commit}
     results = {result["name"]: result for part in parts.values() for result in part["results"]}
+    sections = []
+    if cases := sorted((found[2], int(found[3]), int(found[1])) for found in map(_PART.fullmatch, parts) if found):
+        rows = (_scored_round(results, engine, count, block_ms) for engine, block_ms, count in cases)
+        sections.append(_BY_ORGANISATIONS.format(times=TIMES, rounds=ROUNDS, rows="\n".join(rows)))
+    if "rounds" in parts:
+        notes = {size: results[f"round / TFF round, {size} MB"]["note"] for size in (0.1, 1, 10, 100)}
+        rows = ("| {} MB | {} | {} |".format(size, *re.findall(r"\d+ ms", note)) for size, note in notes.items())
+        sections.append(_BY_SIZE.format(rows="\n".join(rows)))
+    return "\n\n".join(sections)
 
-    def milliseconds(name: str) -> list[str]:
-        return re.findall(r"(\d+) ms", results[name]["note"])
 
-    def value(name: str) -> str:
-        return f"{results[name]['value']:g} ms" if name in results else ""
-
-    by_size = ((size, *milliseconds(f"round / TFF round, {size} MB")) for size in (0.1, 1, 10, 100))
-    by_count = ((count, *(value(name.format(count)) for name in _EACH)) for count in (3, 8, 16, 32, 64))
-    return _TEXT.format(
-        by_size="\n".join("| {} MB | {} ms | {} ms |".format(*row) for row in by_size),
-        by_organisations="\n".join("| {} | {} | {} |".format(*row) for row in by_count),
-        **{key: milliseconds(name) for key, name in _NOTED.items()},
-    )
+def _scored_round(results: Mapping[str, Any], engine: str, count: int, block_ms: int) -> str:
+    """Return the table's row for a scored round on one network."""
+    part = part_name(engine, count, block_ms)
+    seconds, processor, transactions, commits = (results[f"{part}: {name}"]["value"] for name in FIGURES)
+    ledger = ENGINES[engine] + (f", batch timeout of {block_ms / 1000:g} s" if block_ms else "")
+    times = f"{seconds:.1f} s | {processor:.1f} s | {1000 * processor / count:.0f} ms"
+    return f"| {ledger} | {count} | {times} | {transactions:.0f} | {commits:g} |"

@@ -1,4 +1,4 @@
-"""Benchmark how time and memory scale with the number of organisations and of records.
+"""Benchmark how time and memory scale with the number of records, and with that of separate jobs on Fabric.
 
     python -m bench.growth table|study RECORDS
 
@@ -21,7 +21,6 @@ from typing import NamedTuple
 
 import numpy as np
 
-from bench import many
 from bench.child import Child
 from bench.results import Result
 from bench.rounds import WARM_UP, organisations
@@ -34,7 +33,6 @@ from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.network.engine import find_program
 
-ORGANISATIONS = (3, 8, 16, 32, 64)
 ON_FABRIC = (3, 8)
 RECORDS, MORE = 100_000, 10
 _ON_FABRIC_MS = {8: 450}
@@ -48,8 +46,8 @@ SCHEMA = "\n".join(
 
 
 def measure() -> list[Result]:
-    """Benchmark how costs grow with more organisations on devnet, and with ten times the records in a table."""
-    results = [result for count in ORGANISATIONS for result in many.round_of(count)]
+    """Benchmark how costs grow with ten times the records in a table."""
+    results = []
     for what in ("table", "study"):
         usual, more = (_measure_in_subprocess(what, records) for records in (RECORDS, MORE * RECORDS))
         for name, unit, one, ten in zip(("processor time", "peak memory"), ("s", "MB"), usual, more, strict=True):

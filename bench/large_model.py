@@ -1,7 +1,8 @@
 """Rounds of a large model over slow lines, beside Flower, and the bytes that each organisation moves.
 
-`python -m bench "large model" traffic` records both. `python -m bench.large_model --weights N` tries the first with a
-smaller model on lines that are slower in proportion, or with `--mbit` at another speed, and records nothing.
+`python -m bench "large model" "ten on slow lines" traffic` records them. `python -m bench.large_model --weights N`
+tries the first with a smaller model on lines that are slower in proportion, or with `--mbit` at another speed, and
+records nothing. With `--ten`, it tries the second.
 """
 
 from __future__ import annotations
@@ -16,10 +17,11 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
-from statistics import mean
+from statistics import mean, median
+from typing import Any
 
 from bench.line_task import LOOPBACK_ONLY, TASK, running
-from bench.lines import Line, relay
+from bench.lines import Line, busy_seconds, relay
 from bench.masking import FLOWER
 from bench.results import ROOT, Result
 from hlf.osutil.polling import retry_on
@@ -29,6 +31,13 @@ WEIGHTS = 82_000_000
 MBIT = 20.0
 ROUNDS = 3
 _TARGETS = {32: 1.2, 8: 0.6}
+TEN_WEIGHTS = 2_500_000
+"""With these, the rounds of ten organisations take about ten minutes in all."""
+TEN_TIMES = 3
+_TEN = [f"Org {number}" for number in range(1, 11)]
+_QUICKEST = "`bits=8`, and all ten validate"
+_TEN_SETTINGS = {"the defaults, with 32 bits and seven validators": {}, _QUICKEST: {"bits": 8, "validators": _TEN}}
+_TEN_TARGETS = {(_QUICKEST, "transfers"): 1.7}
 _MEMORY_IN_MODELS = 70
 """The free memory, in units of the model's size, with which all three runs can go on at the same time."""
 _TRAFFIC_WEIGHTS = 1_000_000
@@ -52,6 +61,44 @@ def measure(weights: int = WEIGHTS, mbit: float = MBIT) -> list[Result]:
     return measured
 
 
+def ten_members(weights: int = TEN_WEIGHTS, mbit: float = MBIT, times: int = TEN_TIMES) -> list[Result]:
+    """Measure a round of ten organisations with web servers, with the default and the quickest settings, and Flower's.
+
+    The runs take turns, and each times its second round, because the first includes the start of the jobs.
+    """
+    rate, runs = mbit * 1e6 / 8, {row: [] for row in ("Flower", *_TEN_SETTINGS)}
+    for turn in range(times):
+        for row, timed in runs.items():
+            lines = [Line(rate, rate) for _ in _TEN]
+            if row == "Flower":
+                ends, version = _flower_ends(lines, weights, 2)
+            else:
+                ends = _ends(lines, weights, 2, **_TEN_SETTINGS[row])
+            timed.append(_seconds_between(lines, *ends))
+            figures = ", ".join(f"{figure} {seconds:.1f} s" for figure, seconds in timed[-1].items())
+            print(f"{row}, {turn + 1} of {times}: {figures}", file=sys.stderr, flush=True)
+    note = (
+        f"The model has {4 * weights / 1e6:g} MB, and each line {mbit:g} Mbit/s each way. The times are medians of "
+        f"{times} runs, and Flower is flwr {version}."
+    )
+    measured = []
+    for row, timed in runs.items():
+        for figure in timed[0]:
+            ours, theirs = (median(run[figure] for run in each) for each in (timed, runs["Flower"]))
+            name = f"ten on slow lines: {row}: {figure}"
+            measured.append(Result(name, ours, unit="s", note="" if measured else note))
+            if row != "Flower" and figure != "busiest line":
+                measured.append(Result(f"{name} / Flower's", ours / theirs, _TEN_TARGETS.get((row, figure))))
+    return measured
+
+
+def _seconds_between(lines: Sequence[Line], start: float, end: float) -> dict[str, float]:
+    """Return the seconds of a round, those in which any line carried bytes, and those of its busiest direction."""
+    directions = [direction for line in lines for direction in (line.up, line.down)]
+    busiest = max(busy_seconds([direction], start, end) for direction in directions)
+    return {"round": end - start, "transfers": busy_seconds(directions, start, end), "busiest line": busiest}
+
+
 def traffic() -> list[Result]:
     """Measure the bytes that organisations move in a round, and how long a round with buckets waits for uploads."""
     moved = [_traffic(count, has_buckets=has_buckets) for has_buckets in (False, True) for count in (3, 10)]
@@ -62,16 +109,32 @@ def _round(weights: int, rate: float, bits: int) -> tuple[float, float]:
     """Return the mean seconds of a round after the first, and the seconds that its bytes take on the busiest line."""
     lines = [Line(rate, rate) for _ in range(3)]
     fields = {"bits": bits} if bits != 32 else {}
-    with running(lines, weights, has_buckets=False, rounds=ROUNDS, horizon_rounds=2, **fields) as task:
-        ends = [task.wait_for_model(number) for number in range(1, ROUNDS + 1)]
-        task.wait_for_jobs()
+    ends = _ends(lines, weights, ROUNDS, **fields)
     busiest = max(direction.carried for line in lines for direction in (line.up, line.down))
     print(f"a round with {bits} bits took {_after_first(ends):.0f} s", file=sys.stderr)
     return _after_first(ends), busiest / ROUNDS / rate
 
 
+def _ends(lines: Sequence[Line], weights: int, rounds: int, **fields: Any) -> list[float]:
+    """Run a task with a web server behind each line, and return the time at which each model was committed."""
+    with running(lines, weights, has_buckets=False, rounds=rounds, horizon_rounds=2, **fields) as task:
+        ends = [task.wait_for_model(number) for number in range(1, rounds + 1)]
+        task.wait_for_jobs()
+    return ends
+
+
 def _flower_round(weights: int, rate: float) -> tuple[float, str]:
-    """Return the mean seconds of Flower's rounds after the first, and its version. Its server has no limit."""
+    """Return the mean seconds of Flower's rounds after the first, and its version."""
+    ends, version = _flower_ends([Line(rate, rate) for _ in range(3)], weights, ROUNDS)
+    print(f"a round of Flower took {_after_first(ends):.0f} s", file=sys.stderr)
+    return _after_first(ends), version
+
+
+def _flower_ends(lines: Sequence[Line], weights: int, rounds: int) -> tuple[list[float], str]:
+    """Run Flower with a client behind each line, and return the time at which each round ended, and its version.
+
+    Its server's line has no limit.
+    """
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     with ExitStack() as stack:
@@ -83,16 +146,15 @@ def _flower_round(weights: int, rate: float) -> tuple[float, str]:
             stack.callback(process.kill)
             return process
 
-        server = start("server", port, weights, 3, ROUNDS)
+        server = start("server", port, weights, len(lines), rounds)
         retry_on(OSError, lambda: socket.create_connection(("127.0.0.1", port)).close(), 0.5, 300)
-        for seed in range(3):
-            start("client", stack.enter_context(relay(port, Line(rate, rate))), seed)
+        for seed, line in enumerate(lines):
+            start("client", stack.enter_context(relay(port, line)), seed)
         printed = server.communicate()[0]
         if server.returncode:
             raise RuntimeError(f"Flower's server ended with status {server.returncode}; -9 may mean too little memory")
     answer = json.loads(printed)
-    print(f"a round of Flower took {_after_first(answer['ends']):.0f} s", file=sys.stderr)
-    return _after_first(answer["ends"]), answer["version"]
+    return answer["ends"], answer["version"]
 
 
 def _traffic(count: int, *, has_buckets: bool) -> list[Result]:
@@ -138,13 +200,17 @@ def _free_memory() -> int:
 def main() -> None:
     """Try the comparison with Flower at another size, and print the results."""
     parser = argparse.ArgumentParser(prog="python -m bench.large_model", description=__doc__)
-    parser.add_argument("--weights", type=int, default=WEIGHTS, help="the model's number of weights")
+    parser.add_argument("--ten", action="store_true", help="run ten organisations, once with each setting")
+    parser.add_argument("--weights", type=int, help="the model's number of weights")
     parser.add_argument("--mbit", type=float, help="the speed of each line, in Mbit/s each way")
     given = parser.parse_args()
     if FLOWER not in os.environ:
         parser.error(f"set {FLOWER} to the Python of an environment with flwr")
-    for result in measure(given.weights, given.mbit or MBIT * given.weights / WEIGHTS):
-        print(f"{result.name}: {result.value:.2f} ({result.note})")
+    full_size = TEN_WEIGHTS if given.ten else WEIGHTS
+    weights = given.weights or full_size
+    mbit = given.mbit or MBIT * weights / full_size
+    for result in ten_members(weights, mbit, times=1) if given.ten else measure(weights, mbit):
+        print(f"{result.name}: {result.value:.2f} {result.unit}".rstrip(), *filter(None, [result.note]), sep="; ")
 
 
 if __name__ == "__main__":

@@ -1,31 +1,51 @@
-"""Benchmark the bytes that 64 training organisations fetch in a round, with seven validators and with 64."""
+"""Benchmark a round of many organisations: what it costs, and the bytes that they fetch.
+
+`python -m bench.many fabric 10` measures a scored round of a tiny model, in which ten organisations train.
+With `--beside`, other checkouts or commits take turns with this one. `python -m bench "many organisations"` counts the
+bytes that 64 organisations fetch, with seven validators and with 64.
+"""
 
 from __future__ import annotations
 
+import argparse
+import json
 import os
+import signal
+import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
+from statistics import median
+from typing import NamedTuple
 
 import numpy as np
 
+from bench import costs, results
+from bench.child import Child, python_path
 from bench.contract_calls import specification
-from bench.results import Result
-from bench.usage import peak_memory, processor_seconds
+from bench.growth import has_fabric
+from bench.results import ROOT, Result
+from bench.usage import processor_seconds
 from fabric_fl import Participant
 from fabric_fl.aggregation import AggregationWorker, write
 from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs import runner
 from fabric_fl.learning import ModelDescription, NumpyTrainer, describe_mlp
 from fabric_fl.ledger import FLLedger
+from fabric_fl.network.directory import Home
+from fabric_fl.network.runner import runner_of
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fabric_fl.testing import Network
-from hlf.gateway import Timeouts, connect
+from hlf.gateway import ChaincodeEvent, Timeouts, connect
+from hlf.gateway import Network as Channel
+from hlf.protoutil.transactions import unpack_envelope, unpack_transaction
 
 ORGANISATIONS = 64
 DRAWN_VALIDATORS = 7  # validators that are drawn among many organisations
@@ -34,6 +54,115 @@ ROUNDS = 1
 FEATURES = 500
 PATIENCE_S = 3600
 _LOOK_S = 20.0  # Events wake the 64 organisations, so they need not poll often.
+_COMMIT = "rounds:Commit"
+_PROGRAMS = {"peer": "peers", "fl-": "contracts", "orderer": "orderer", "devnet": "devnet"}
+"""The columns of processor time, by the start of a program's name in `network status`."""
+
+Cost = Mapping[str, float]
+"""The figures of a mean round, by name: those of `costs.FIGURES`, and the processor seconds of each kind of program."""
+
+
+class _Mark(NamedTuple):
+    """The block in which a round was committed, and the seconds that had passed or been used by then."""
+
+    block: int
+    seconds: Mapping[str, float]
+
+
+def round_cost(engine: str, count: int, block_ms: int, rounds: int, checkout: Path = ROOT) -> Cost:
+    """Run a scored task with a checkout's fabric-fl, and return the mean cost of the `rounds` rounds after the first.
+
+    A round lasts from one commit to the next. This process only watches, and its own processor time is not counted.
+    """
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))
+        (folder / "bench").symlink_to(ROOT / "bench")  # The child finds nothing else of this checkout here.
+        arguments = (engine, str(count), str(block_ms), str(rounds + 1))
+        environment = os.environ | python_path(checkout)
+        jobs = stack.enter_context(Child("bench.scored_task", *arguments, folder=folder, environment=environment))
+        started = jobs.receive()
+        if Path(started["package"]).parent != checkout:
+            raise RuntimeError(f"the task would run with {started['package']}, and not with {checkout}")
+        profile = Path(started["profile"])
+        with connect(profile) as gateway, ThreadPoolExecutor(1) as pool:
+            channel = gateway.network("fl")
+            with channel.chaincode_events("fl", start_block=channel.height()) as events:
+                marking = pool.submit(_marks, events, (1, rounds + 1), _programs(profile.parent, jobs.pid))
+                jobs.ask()
+                first, last = marking.result(timeout=60)
+            sent = _transactions(channel, first.block + 1, last.block)
+        jobs.ask()
+    totals = {name: seconds - first.seconds[name] for name, seconds in last.seconds.items()} | sent
+    return {name: total / rounds for name, total in totals.items()}
+
+
+def _programs(home: Path, jobs: int) -> dict[str, list[int]]:
+    """Return the IDs of the jobs' process and of a network's processes, by the kind of program."""
+    pids = {"jobs": [jobs]}
+    for process in runner_of(Home.at(home)).processes():
+        kind = next((kind for start, kind in _PROGRAMS.items() if process.name.startswith(start)), "others")
+        pids.setdefault("others" if process.name.endswith("-ca") else kind, []).append(process.pid)
+    return pids
+
+
+def _marks(events: Iterable[ChaincodeEvent], numbers: Sequence[int], pids: Mapping[str, Sequence[int]]) -> list[_Mark]:
+    """Wait for the commit of each of these rounds, and read the clock and the programs' processor time at each."""
+    commits, marks = (event for event in events if event.event_name == _COMMIT), []
+    for number in numbers:
+        block = next(event.block_number for event in commits if json.loads(event.payload)["round"] == number)
+        now, used = time.monotonic(), {kind: processor_seconds(*own) for kind, own in pids.items()}
+        marks.append(_Mark(block, {costs.TIME: now, costs.PROCESSOR: sum(used.values()), **used}))
+    return marks
+
+
+def _transactions(channel: Channel, first: int, last: int) -> dict[str, int]:
+    """Count the transactions in the blocks from `first` to `last`, and the commit transactions of all but round 1.
+
+    Invalid transactions and copies count, too. A commit that loses a race can be in a block after `last`.
+    """
+    counts: Counter[str] = Counter({costs.TRANSACTIONS: 0, costs.COMMITS: 0})
+    with channel.block_events(start_block=first) as blocks:
+        for block in islice(blocks, channel.height() - first):
+            for envelope in block.data.data:
+                function, *arguments = unpack_transaction(unpack_envelope(envelope).payload.data).spec.input.args
+                counts[costs.TRANSACTIONS] += block.header.number <= last
+                counts[costs.COMMITS] += function.decode() == _COMMIT and int(arguments[1]) > 1
+    return counts
+
+
+def comparison(measured: Mapping[str, Sequence[Cost]]) -> str:
+    """Return a Markdown table of each checkout's median costs, with its times divided by the last checkout's."""
+    medians = [_medians(runs) for runs in measured.values()]
+    rows = {}
+    for name in dict.fromkeys(name for own in medians for name in own):
+        each = ([run.get(name, 0) for run in runs] for runs in measured.values())
+        label = name if name in costs.FIGURES else f"of this, {name}"
+        rows[label] = [f"{median(values):.2f} ({min(values):.2f} to {max(values):.2f})" for values in each]
+    for name in (costs.TIME, costs.PROCESSOR) if len(medians) > 1 else ():
+        rows[f"{name} ÷ the last column's"] = [f"{own[name] / medians[-1][name]:.2f}" for own in medians]
+    lines = [f"| {' | '.join((label, *cells))} |" for label, cells in {"a round": measured, **rows}.items()]
+    return "\n".join((lines[0], "|---|" + "--:|" * len(measured), *lines[1:]))
+
+
+def _medians(runs: Sequence[Cost]) -> Cost:
+    return {name: median(run[name] for run in runs) for name in runs[0]}
+
+
+@contextmanager
+def _checkout(name: str) -> Iterator[Path]:
+    """Yield the folder of this name, or else a temporary folder with the packages of this commit of the repository."""
+    if (Path(name) / "fabric_fl").is_dir():
+        yield Path(name).resolve()
+        return
+    command = ["git", "archive", "--end-of-options", name, "fabric_fl", "hlf", "chaincode", "device"]
+    archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
+    if archive.returncode:
+        raise SystemExit(
+            f"{name} is neither a checkout of fabric-fl nor one of its commits. Give a folder or a commit."
+        )
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-commit-") as folder:
+        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        yield Path(folder).resolve()
 
 
 class CountingStore(BlobStore):
@@ -58,47 +187,21 @@ class CountingStore(BlobStore):
 def measure(count: int = ORGANISATIONS) -> list[Result]:
     """Run a task with each number of validators, and count the bytes that all organisations fetched."""
     with _organisations(count) as run:
-        results = []
+        measured = []
         for task, validators in (("few", DRAWN_VALIDATORS), ("all", count)):
-            taken = run(task, validators)
-            name = f"fetched in a round by {validators} validators"
-            results.append(Result(name, taken.fetched / 1e6, unit="MB", note=taken.note))
-    return results
-
-
-def round_of(count: int) -> list[Result]:
-    """Return one training round's CPU time per organisation, on a development network of `count` organisations.
-
-    The result's note also gives the bytes fetched and the memory used per organisation.
-    """
-    with _organisations(count) as run:
-        run("warm", min(count, DRAWN_VALIDATORS))
-        taken = run("measured", min(count, DRAWN_VALIDATORS))
-    name = f"devnet: processor time of a round for each of {count} organisations"
-    each = f"{taken.fetched / count / 1e6:.2f} MB fetched by each, {taken.peak / count / 1e6:.0f} MB of memory"
-    return [Result(name, 1000 * taken.processor / count, unit="ms", note=f"{taken.note}; {each}")]
-
-
-@dataclass(frozen=True)
-class RoundUsage:
-    """The resources that one round used, over all organisations.
-
-    Attributes:
-        fetched: Bytes that the organisations fetched from each other.
-        processor: Seconds of processor time, devnet's included.
-        peak: Peak memory of their shared process, in bytes.
-        note: A description of the trainers, the validators and the model's size.
-    """
-
-    fetched: float
-    processor: float
-    peak: int
-    note: str
+            fetched, note = run(task, validators)
+            measured.append(
+                Result(f"fetched in a round by {validators} validators", fetched / 1e6, unit="MB", note=note)
+            )
+    return measured
 
 
 @contextmanager
-def _organisations(count: int) -> Iterator[Callable[[str, int], RoundUsage]]:
-    """Start `count` organisations in this process, and yield a function `run(task, number of validators)`."""
+def _organisations(count: int) -> Iterator[Callable[[str, int], tuple[float, str]]]:
+    """Start `count` organisations in this process, and yield a function `run(task, number of validators)`.
+
+    That function returns the bytes that all fetched in a round, and a description of the task.
+    """
     runner.POLL_S = _LOOK_S
     described = describe_mlp([FEATURES, 50, 1])
     with ExitStack() as resources:
@@ -124,16 +227,14 @@ def _organisations(count: int) -> Iterator[Callable[[str, int], RoundUsage]]:
                 )
             )
 
-        def run(task: str, validators: int) -> RoundUsage:
+        def run(task: str, validators: int) -> tuple[float, str]:
             chosen = (
                 network.msp_ids if validators == count else drawn_validators(task, network.msp_ids, network.msp_ids)
             )
-            before = processor_seconds(os.getpid())
             seconds, moved = _run_task(task, chosen, participants, stores, described, folder)
-            taken = processor_seconds(os.getpid()) - before
             note = f"{count} trainers, {len(chosen)} validators, a model of {_size(described, folder) / 1e3:.0f} kB"
             print(f"{note}: {moved / 1e6:.1f} MB and {seconds:.0f} s a round", file=sys.stderr, flush=True)
-            return RoundUsage(moved, taken, peak_memory(), note)
+            return moved, note
 
         yield run
 
@@ -189,3 +290,50 @@ def _run_task(
         raise failures[0]
     moved = sum(store.fetched for store in stores.values()) - before
     return (time.monotonic() - began) / ROUNDS, moved / ROUNDS
+
+
+def main() -> None:
+    """Measure a round's cost with each checkout in turn, and print the medians with their ranges."""
+    parser = _parser()
+    given = parser.parse_args()
+    if min(given.organisations, given.rounds, given.times) < 1 or given.block_ms < 0:
+        parser.error("give at least one organisation, round and run, and no negative --block-ms")
+    if given.save and (given.rounds, given.times) != (costs.ROUNDS, costs.TIMES):
+        parser.error("the manual shows only runs of the full size; leave out --save, or --rounds and --times")
+    if given.engine == "fabric" and not has_fabric():
+        parser.error("Fabric's peer is not on PATH or in FABRIC_BIN")
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
+    with ExitStack() as stack:
+        checkouts = {"this checkout": ROOT} | {name: stack.enter_context(_checkout(name)) for name in given.beside}
+        measured: dict[str, list[Cost]] = {name: [] for name in checkouts}
+        for turn in range(given.times):  # In turns, because a machine's speed drifts.
+            for name, folder in checkouts.items():
+                print(f"measuring {name}, {turn + 1} of {given.times} …", file=sys.stderr, flush=True)
+                cost = round_cost(given.engine, given.organisations, given.block_ms, given.rounds, folder)
+                measured[name].append(cost)
+    print(comparison(measured))
+    if given.save:
+        part, medians = (
+            costs.part_name(given.engine, given.organisations, given.block_ms),
+            _medians(measured["this checkout"]),
+        )
+        results.save(part, [Result(f"{part}: {name}", value) for name, value in medians.items()])
+        results.write_costs()
+
+
+def _parser() -> argparse.ArgumentParser:
+    """Return the argument parser of `python -m bench.many`."""
+    parser = argparse.ArgumentParser(prog="python -m bench.many", description="Measure the cost of a scored round.")
+    add = parser.add_argument
+    add("engine", choices=costs.ENGINES)
+    add("organisations", type=int, help="all train, and at most seven validate")
+    add("--block-ms", type=int, default=0, metavar="MS", help="the batch timeout (default: a local network's)")
+    add("--beside", nargs="+", default=[], metavar="CHECKOUT", help="folders or commits to measure, too")
+    add("--save", action="store_true", help="write this checkout's figures into results.json and the manual")
+    add("--rounds", type=int, default=costs.ROUNDS, help="rounds after the first (default: %(default)s)")
+    add("--times", type=int, default=costs.TIMES, help="runs of each checkout (default: %(default)s)")
+    return parser
+
+
+if __name__ == "__main__":
+    main()

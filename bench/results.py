@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import subprocess
+import sys
 import time
 from collections.abc import Container, Iterable, Sequence
 from dataclasses import asdict, dataclass
@@ -14,8 +15,9 @@ from typing import Any
 
 from bench import costs
 
-FILE = Path(__file__).with_name("results.json")
-ROOT = Path(__file__).parent.parent
+FILE = Path(__file__).resolve().with_name("results.json")
+WHOLE_JOBS = FILE.parent / "fashion" / "results.json"
+ROOT = Path(__file__).resolve().parent.parent
 PAGE = FILE.with_name("README.md")
 MANUAL = ROOT / "docs" / "measured.md"
 LARGE_MODELS = ROOT / "docs" / "large-models.md"
@@ -47,7 +49,6 @@ _SHOWN = (  # the rows of the page
     "mask an update of 100 MB for 5 organisations / Flower's SecAgg+ client",
     "peak memory of aggregation / model",
     "devnet: start to first commit, 3 organisations",
-    *(f"devnet: processor time of a round for each of {count} organisations" for count in (3, 64)),
     "devices: peak memory of the service, 0.1 MB",
     "devices: peak memory of one, 1 MB",
     "study: processor time for ten times the records",
@@ -96,22 +97,57 @@ def save(part: str, results: Sequence[Result]) -> None:
 
 def write_costs() -> None:
     """Regenerate the manual's tables of what a round costs from the saved benchmark results."""
-    replace_block(MANUAL, "costs", costs.text(json.loads(FILE.read_text())))
+    replace_block(MANUAL, "costs", cost_tables())
+    if manual_commit() != _git_output("rev-parse", "HEAD"):
+        print(
+            f"{MANUAL.name} shows one version: it gets this one's figures with `bench.fashion targets`", file=sys.stderr
+        )
     for name, text in large_model_tables().items():
         replace_block(LARGE_MODELS, name, text)
+
+
+def cost_tables() -> str:
+    """Return the tables of docs/measured.md on what a round costs."""
+    return costs.text(json.loads(FILE.read_text()), manual_commit())
+
+
+def manual_commit() -> str:
+    """Return the only commit whose figures docs/measured.md shows: that of the whole job with built-in training."""
+    return str(json.loads(WHOLE_JOBS.read_text())["fabric-fl/dirichlet/0"]["commit"])
 
 
 def large_model_tables() -> dict[str, str]:
     """Return the tables of the page on large models, by the name of their block, for the parts that were measured."""
     parts = json.loads(FILE.read_text())
-    renderers = {"rounds": ("large model", _large_rounds_table), "traffic": ("traffic", _traffic_tables)}
+    renderers = {
+        "rounds": ("large model", _large_rounds_table),
+        "ten": ("ten on slow lines", _ten_members_table),
+        "traffic": ("traffic", _traffic_tables),
+    }
     return {name: render(parts[part]) for name, (part, render) in renderers.items() if part in parts}
 
 
 def _large_rounds_table(part: Any) -> str:
     """Return the table of rounds over slow lines, with the load under which they ran."""
+    return f"{_results_as_markdown([part])}\n\n{_load_sentences(part)}"
+
+
+def _load_sentences(part: Any) -> str:
     conditions = f"All processes shared {part['cores']} cores, whose load was {part['load']:.0f} at the end."
-    return f"{_results_as_markdown([part])}\n\n{conditions} A load above the number of cores lengthens these times."
+    return f"{conditions} A load above the number of cores lengthens these times."
+
+
+def _ten_members_table(part: Any) -> str:
+    """Return the table of a round of ten organisations over slow lines, with a row for Flower and for each setting."""
+    values = {tuple(result["name"].split(": ")[1:]): result["value"] for result in part["results"]}
+    lines = ["| | transfers | ÷ Flower's | whole round | ÷ Flower's |", "|---|--:|--:|--:|--:|"]
+    for row in dict.fromkeys(row for row, _ in values):
+        cells = [row]
+        for figure in ("transfers", "round"):
+            ratio = values.get((row, f"{figure} / Flower's"))
+            cells += [f"{values[row, figure]:.1f} s", "" if ratio is None else f"{ratio:.2f}"]
+        lines.append(f"| {' | '.join(cells)} |")
+    return "\n".join((*lines, "", f"{part['results'][0]['note']} {_load_sentences(part)}"))
 
 
 def _traffic_tables(part: Any) -> str:

@@ -18,7 +18,8 @@ from bench.growth import has_fabric
 from bench.masking import FLOWER
 from bench.results import run_conditions
 
-_SIZES = ("rounds", "organisations", "images", "folder", "times")
+_SIZES = ("rounds", "organisations", "images", "times")
+_FLOWER_WITH_PYTORCH = "FLOWER_PYTORCH_PYTHON"
 _DISTURBING = 0.1
 
 
@@ -29,15 +30,17 @@ def main() -> None:
     sizes = {name: value for name in _SIZES if (value := getattr(given, name)) is not None}
     if sizes and given.results == report.FILE:
         parser.error("the manual shows only runs of the full size; name another file with --results")
-    runs = [replace(run, **sizes) for run in SERIES[given.series]]
+    runs = [replace(run, folder=given.folder, **sizes) for run in SERIES[given.series]]
     if unknown := set(given.only) - (names := {run.name for run in runs}):
         parser.error(f"no such run: {', '.join(sorted(unknown))}; there are {', '.join(sorted(names))}")
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))  # Clean up as after Ctrl-C.
     chosen = [run for run in runs if not given.report and _is_chosen(run, given) and _can_run(run)]
+    if chosen and given.results == report.FILE and len(data.load_labels("train", Path(given.folder))) != Run.images:
+        parser.error(f"{given.folder} does not hold all of Fashion-MNIST; name another file with --results")
     given.results.parent.mkdir(parents=True, exist_ok=True)
     saved = report.read(given.results)
     done = {run.key: 0 if given.again else _times_saved(run, saved) for run in chosen}
-    if given.series == "targets" and not _is_one_measurement(chosen, saved):
+    if chosen and given.series != "convergence" and not _is_one_measurement(chosen, saved):
         commit = run_conditions()["commit"]
         done = {key: count if count and saved[key]["commit"] == commit else 0 for key, count in done.items()}
     for turn in range(max((run.times for run in chosen), default=0)):  # In turns, because a machine's speed drifts.
@@ -68,7 +71,7 @@ def _measure_and_save(run: Run, turn: int, file: Path, limit_s: float) -> None:
     """Measure a benchmark run once, and save the figures after those of its earlier turns."""
     print(f"measuring {run.key}, {turn + 1} of {run.times} …", file=sys.stderr, flush=True)
     conditions = run_conditions()
-    measured = measure(run, os.environ.get(FLOWER), limit_s)
+    measured = measure(run, os.environ.get(_flower_variable(run)), limit_s)
     accuracy, earlier = measured.pop("accuracy"), report.read(file).get(run.key, {})
     if accuracy:  # It is saved for each turn, because Flower's accuracy differs from run to run.
         measured["last_accuracy"] = accuracy[-1]
@@ -85,26 +88,27 @@ def _parser() -> argparse.ArgumentParser:
     """Return the argument parser of `python -m bench.fashion`."""
     parser = argparse.ArgumentParser(prog="python -m bench.fashion", description="Measure a job on Fashion-MNIST.")
     add = parser.add_argument
-    series = "the runs that have targets, all frameworks (default), or algorithms"
+    series = "the runs of the README's table, all frameworks (default), or algorithms"
     add("series", nargs="?", choices=SERIES, default="comparison", help=series)
     add("--only", nargs="+", default=[], metavar="RUN", help="do only the runs with these names")
     add("--seed", type=int, help="do only the runs with this seed")
     add("--split", choices=data.SPLITS, help="do only the runs on this split")
     add("--again", action="store_true", help="repeat runs that are saved")
-    add("--report", action="store_true", help="write the tables and pictures, and measure nothing")
+    add("--report", action="store_true", help="write the tables and the picture, and measure nothing")
     add("--limit", type=float, default=1800, metavar="SECONDS", help="the time limit of each run (default: 1800)")
     add(
         "--results",
         type=_absolute,
         default=report.FILE,
         metavar="FILE",
-        help="save a trial here, and its pictures beside",
+        help="save a trial here, and its picture beside",
     )
     add("--rounds", type=int, help="for a trial")
     add("--organisations", type=int, help="for a trial")
     add("--images", type=int, help="for a trial: use only so many of the training images")
     add("--times", type=int, help="for a trial: measure each run this many times")
-    add("--folder", type=lambda path: str(_absolute(path)), help=f"for a trial: instead of {data.FOLDER}")
+    images = "the folder with Fashion-MNIST's four files (default: %(default)s)"
+    add("--folder", type=lambda path: str(_absolute(path)), default=str(data.FOLDER), help=images)
     return parser
 
 
@@ -127,10 +131,15 @@ def _can_run(run: Run) -> bool:
     return not lacking
 
 
+def _flower_variable(run: Run) -> str:
+    """Return the environment variable that names the Python with Flower and this run's library."""
+    return _FLOWER_WITH_PYTORCH if run.has_pytorch else FLOWER
+
+
 def _lacking(run: Run) -> str | None:
     """Return which prerequisite of a benchmark run is missing, such as Flower or Fabric; None if there is none."""
-    if run.needs_flower and FLOWER not in os.environ:
-        return f"{FLOWER} names no Python with flwr[simulation], TensorFlow and fabric-fl"
+    if run.needs_flower and _flower_variable(run) not in os.environ:
+        return f"{_flower_variable(run)} names no Python with flwr[simulation], {run.library} and fabric-fl"
     if run.needs_flower and not can_confine_to_loopback():
         return "Ray runs only in a network namespace; install `unshare` and `/sbin/ip`, and allow user namespaces"
     if run.engine == "fabric" and not has_fabric():

@@ -35,8 +35,12 @@ class Examples(NamedTuple):
 def load(part: str = "train", folder: Path = FOLDER) -> Examples:
     """Load Fashion-MNIST's 60,000 training images ("train") or 10,000 test images ("t10k"), with their labels."""
     images = _read(folder / f"{part}-images-idx3-ubyte.gz", 16).reshape(-1, SIDE, SIDE, 1)
-    labels = _read(folder / f"{part}-labels-idx1-ubyte.gz", 8)
-    return Examples(np.divide(images, 255, dtype=np.float32), labels.astype(np.int32))
+    return Examples(np.divide(images, 255, dtype=np.float32), load_labels(part, folder))
+
+
+def load_labels(part: str = "train", folder: Path = FOLDER) -> np.ndarray:
+    """Load only the labels of the training or test images."""
+    return _read(folder / f"{part}-labels-idx1-ubyte.gz", 8).astype(np.int32)
 
 
 def _read(file: Path, header_bytes: int) -> np.ndarray:

@@ -1,7 +1,7 @@
 """The Fashion-MNIST benchmark as a Flower App, which runs unchanged in Flower's simulation and under fabric-fl.
 
-It is what a careful user would write: each process keeps its images and its compiled model, and the server loads
-neither the images nor TensorFlow.
+It is what a careful user would write: each process keeps its images and its model, and the server loads
+neither the images nor the library that trains.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import cache
+from types import ModuleType
 from typing import Any
 
 import numpy as np
@@ -17,8 +18,6 @@ from flwr.clientapp import ClientApp
 from flwr.serverapp import Grid, ServerApp
 from flwr.serverapp.strategy import FedAvg
 
-from bench.fashion import keras_training
-from bench.fashion.data import Examples
 from bench.fashion.runs import FIRST_WEIGHTS, Run
 
 clients, server = ClientApp(), ServerApp()
@@ -28,34 +27,34 @@ on_last_model: list[Callable[[], None]] = []
 
 
 @cache
-def _actor() -> tuple[Any, list[Examples], list[Examples]]:
-    """Return the Keras model, all organisations' training images and their held-out images, for a Flower client.
+def _actor() -> tuple[ModuleType, Any, list[Any], list[Any]]:
+    """Return the training code, the model, and all organisations' training and held-out images, for a Flower client.
 
     They are loaded once in each worker process.
     """
     run = Run.from_environment()
-    training, held_out = run.examples()
-    return keras_training.compiled(run.seed), list(training.values()), list(held_out.values())
+    training, held_out = run.prepared()
+    return run.own_code, run.own_code.build(run.seed), list(training.values()), list(held_out.values())
 
 
 @clients.train()
 def train(message: Message, context: Context) -> Message:
     """Train the model in a Flower message for one epoch on this client's images, and reply with the new weights."""
-    model, training, _ = _actor()
+    code, model, training, _ = _actor()
     examples = training[int(context.node_config["partition-id"])]
-    model.set_weights(message.content["arrays"].to_numpy_ndarrays())
-    keras_training.fit(model, examples)
-    reply = {"arrays": ArrayRecord(model.get_weights()), "metrics": MetricRecord({"num-examples": len(examples.y)})}
-    return Message(RecordDict(reply), reply_to=message)
+    code.set_weights(model, message.content["arrays"].to_numpy_ndarrays())
+    code.fit(model, examples)
+    metrics = MetricRecord({"num-examples": code.count(examples)})
+    return Message(RecordDict({"arrays": ArrayRecord(code.get_weights(model)), "metrics": metrics}), reply_to=message)
 
 
 @clients.evaluate()
 def evaluate(message: Message, context: Context) -> Message:
     """Evaluate the model in a Flower message on this client's held-out images, and reply with loss and accuracy."""
-    model, _, held_out = _actor()
+    code, model, _, held_out = _actor()
     examples = held_out[int(context.node_config["partition-id"])]
-    model.set_weights(message.content["arrays"].to_numpy_ndarrays())
-    metrics = MetricRecord({**keras_training.evaluate(model, examples), "num-examples": len(examples.y)})
+    code.set_weights(model, message.content["arrays"].to_numpy_ndarrays())
+    metrics = MetricRecord({**code.evaluate(model, examples), "num-examples": code.count(examples)})
     return Message(RecordDict({"metrics": metrics}), reply_to=message)
 
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import IO, Any
 
 from bench import usage
+from bench.child import python_path
 from bench.fashion.runs import Run
 from bench.results import ROOT
 
@@ -47,7 +48,7 @@ def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, An
 
     Args:
         run: The settings of the training, which is timed until its last model is complete.
-        flower_python: Path of a Python interpreter that has Flower installed.
+        flower_python: Path of a Python interpreter that has Flower and the run's library installed.
         limit_s: After so many seconds, the run's processes are killed, and the benchmark ends.
     """
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1)  # A network's daemons then stay among our descendants.
@@ -61,9 +62,10 @@ def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, An
             (folder / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
             python = [*_ONLY_LOOPBACK, str(flower_python)]
             environment |= {**_OFFLINE_FLOWER, "HOME": temporary}
+        if run.program.startswith("flower"):
             subprocess.run([*python, "-c", _PREPARE], cwd=folder, env=environment, check=True, timeout=limit_s)
-        if run.program == "flower-app":  # That environment may have fabric-fl from another checkout.
-            environment["PYTHONPATH"] = os.pathsep.join(str(ROOT / part) for part in ("", "chaincode", "device"))
+        if run.program in ("flower-app", "own-pytorch"):  # That environment may have fabric-fl from another checkout.
+            environment |= python_path(ROOT)
         command = [*python, "-m", "bench.fashion.job"]
         child = subprocess.Popen(command, cwd=folder, env=environment, stdout=subprocess.PIPE, stderr=log, text=True)
         began, timer = time.monotonic(), threading.Timer(limit_s, _kill_descendants)

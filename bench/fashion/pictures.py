@@ -1,4 +1,4 @@
-"""Plot the Fashion-MNIST benchmark's results: the comparison of frameworks, and the convergence of algorithms."""
+"""Plot how the federated algorithms converge on Fashion-MNIST."""
 
 from __future__ import annotations
 
@@ -13,20 +13,6 @@ from bench.fashion.summary import Saved
 
 _COLOURS = ("#0072B2", "#E69F00", "#009E73", "#CC79A7")  # Okabe and Ito's, which colour-blind readers can distinguish
 _LINES = ("-", "--", ":", "-.")
-_FRAMEWORKS = {"fabric-fl": "fabric-fl", "tff": "TensorFlow\nFederated", "flower": "Flower"}
-
-
-def draw_comparison(saved: Saved, file: Path) -> None:
-    """Save a picture of the accuracy by round, time and memory of fabric-fl, TensorFlow Federated and Flower."""
-    figure = Figure((10, 3.2), layout="constrained")
-    curves, times, memories = figure.subplots(1, 3, width_ratios=(3, 2, 2), gridspec_kw={"wspace": 0.1})
-    runs = {label: pair[1] for name, label in _FRAMEWORKS.items() if (pair := summary.compared(saved).get(name))}
-    _draw_curves(curves, {label.replace("\n", " "): record["accuracy"] for label, record in runs.items()})
-    curves.set_title("Accuracy on the test images", loc="left")
-    curves.legend(frameon=False, loc="lower right")
-    _draw_bars(times, "Time", {label: record["seconds"] for label, record in runs.items()}, "{:.0f} s")
-    _draw_bars(memories, "Memory", {label: record["megabytes"] / 1000 for label, record in runs.items()}, "{:.1f} GB")
-    figure.savefig(file, dpi=110)
 
 
 def draw_convergence(saved: Saved, file: Path) -> None:
@@ -53,11 +39,3 @@ def _draw_curves(axes: Any, accuracies: dict[str, list[float]]) -> None:
     axes.yaxis.set_major_formatter(PercentFormatter(1, decimals=0))
     axes.grid(axis="y", color="#e5e5e5")
     axes.spines[["top", "right"]].set_visible(False)
-
-
-def _draw_bars(axes: Any, title: str, values: dict[str, float], form: str) -> None:
-    """Plot labelled values as a bar chart, with each value written above its bar."""
-    axes.bar_label(axes.bar(list(values), list(values.values()), 0.6, color=_COLOURS), fmt=form, padding=2)
-    axes.set(yticks=[], ylim=(0, 1.12 * max(values.values())))
-    axes.set_title(title, loc="left")
-    axes.spines[["top", "right", "left"]].set_visible(False)

@@ -8,30 +8,43 @@ from pathlib import Path
 from typing import Any
 
 from bench.fashion import summary
+from bench.fashion.runs import PYTORCH_ROUNDS
 from bench.fashion.summary import Saved
-from bench.results import ROOT, replace_block
+from bench.results import ROOT, WHOLE_JOBS, replace_block, write_costs
 
-FILE = Path(__file__).with_name("results.json")
-_COMPARISON, _CONVERGENCE = "fashion.png", "convergence.png"
-_ALTERNATIVE = "Accuracy by round, time and memory of fabric-fl and of the simulations"
+FILE = WHOLE_JOBS
+_CONVERGENCE = "convergence.png"
 
+_HEADLINE = """\
+Ten organisations train on Fashion-MNIST, on two cores. fabric-fl verifies and scores every round, on devnet unless a
+row says otherwise. Flower's simulation does the same training without that."""
+_WORKERS = """\
+fabric-fl's worker processes have [settings](bench/README.md#whole-jobs-on-fashion-mnist) that speed up Keras, and that
+Flower's lack. [Measured](docs/measured.md) has the times and the method."""
 _JOB = """\
-## A whole job
+## Whole jobs
 
-Ten organisations have uneven shares of Fashion-MNIST's 60,000 images, and train a small convolutional network for
-20 rounds, as in [`examples/fashion.py`](../examples/fashion.py). Only fabric-fl verifies the rounds. It runs on
-devnet, unless a row says otherwise."""
+Ten organisations have uneven shares of Fashion-MNIST's 60,000 images. Only fabric-fl verifies the rounds, and it scores
+them unless they are masked. It runs on devnet, unless a row says otherwise."""
+_JOBS = {
+    "Keras": """\
+- **With Keras,** they train a small convolutional network for 20 rounds, as in
+  [`examples/fashion.py`](../examples/fashion.py). fabric-fl was tuned on this job.""",
+    "PyTorch": f"""\
+- **With PyTorch,** they train a larger one for {PYTORCH_ROUNDS} rounds, with loaders, batch normalisation, dropout and
+  Adam. Nothing was tuned for this job.""",
+}
 _JOB_METHOD = """\
-All get the same cores, split, first weights and settings. Each organisation holds out 5% of its images. The simulations
-measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs. Accuracy is that on
-the 10,000 test images. A run is timed from the start of its program to its last model, with the peak memory of all
-its processes. Rows with a range ran three times, and show medians. The others ran once."""
+All runs of a job get the same cores, split, first weights and settings. Each organisation holds out 5% of its images.
+The simulations measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs.
+Accuracy is that on the 10,000 test images. A run is timed from the start of its program to its last model, with the
+peak memory of all its processes. Rows with a range ran three times, in turns, and show medians."""
 _ALGORITHMS = """\
-## Algorithms for uneven organisations
+### Algorithms for uneven organisations
 
 Ten organisations train a small convolutional network on Fashion-MNIST with plain SGD, for one epoch in each round, in
-one run for each [algorithm](models.md#uneven-organisations). The figures are the mean accuracy on the test images in
-the last five rounds. With all images in one place, the best five epochs in a row reach {:.1%}."""
+one run for each [algorithm](../docs/models.md#uneven-organisations). The figures are the mean accuracy on the test
+images in the last five rounds. With all images in one place, the best five epochs in a row reach {:.1%}."""
 
 
 def read(file: Path) -> Saved:
@@ -47,40 +60,36 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
-    readme, measured, models = [], [], []
-    if summary.has_comparison(saved):
-        readme = [summary.headline(saved), f"![{_ALTERNATIVE}](docs/pictures/{_COMPARISON})"]
-        measured = [_JOB, f"![{_ALTERNATIVE}](pictures/{_COMPARISON})", summary.comparison(saved, for_users=True)]
-        measured += [f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip(), summary.over_seeds(saved)]
+    readme, measured, models, bench = [], [], [], [summary.targets(saved)]
+    if headline := summary.headline(saved):
+        readme = [_HEADLINE, f"{headline} {_WORKERS}"]
+    if runs := summary.compared(saved):
+        jobs = "\n".join(dict.fromkeys(_JOBS[run.library] for run, _ in runs.values()))
+        measured = [_JOB, jobs, summary.comparison(saved), f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip()]
+        measured += [summary.fabric_beside_devnet(saved), summary.over_seeds(saved)]
     if summary.has_convergence(saved):
-        picture = f"![Accuracy by round of each algorithm](pictures/{_CONVERGENCE})"
-        measured += [_ALGORITHMS.format(summary.pooled_accuracy(saved)), picture, summary.convergence(saved)]
+        picture = f"![Accuracy by round of each algorithm](../docs/pictures/{_CONVERGENCE})"
+        bench += [_ALGORITHMS.format(summary.pooled_accuracy(saved)), picture, summary.convergence(saved)]
         models = [summary.best_settings(saved)]
-    pages = {
-        "README.md": readme,
-        "docs/measured.md": measured,
-        "docs/models.md": models,
-        "bench/README.md": [summary.comparison(saved, for_users=False), summary.targets(saved)],
-    }
+    pages = {"README.md": readme, "docs/measured.md": measured, "docs/models.md": models, "bench/README.md": bench}
     return {path: "\n\n".join(filter(None, parts)) for path, parts in pages.items()}
 
 
 def write(file: Path) -> str:
-    """Draw the pictures of the benchmark results in `file`, and return the results as Markdown tables.
+    """Draw the picture of the benchmark results in `file`, and return the results as Markdown tables.
 
     The manual's pages are updated only if `file` is the repository's own results.json.
     """
     from bench.fashion import pictures  # Not before the runs, whose memory would seem smaller if it were shared.
 
     saved, folder = read(file), ROOT / "docs" / "pictures" if file == FILE else file.parent
-    if summary.has_comparison(saved):
-        pictures.draw_comparison(saved, folder / _COMPARISON)
     if summary.has_convergence(saved):
         pictures.draw_convergence(saved, folder / _CONVERGENCE)
-    texts = blocks(saved)
     if file == FILE:
-        for path, text in texts.items():
+        for path, text in blocks(saved).items():
             replace_block(ROOT / path, "fashion", text)
+        write_costs()  # The commit whose figures the manual shows may have changed.
     pooled = summary.pooled_accuracy(saved)
-    others = (summary.over_seeds(saved), summary.convergence(saved), pooled and f"In one place: {pooled:.1%}")
-    return "\n\n".join(filter(None, (texts["bench/README.md"], *others)))
+    tables = (summary.comparison, summary.headline, summary.targets, summary.fabric_beside_devnet, summary.over_seeds)
+    others = (summary.convergence(saved), pooled and f"In one place: {pooled:.1%}")
+    return "\n\n".join(filter(None, (*(table(saved) for table in tables), *others)))

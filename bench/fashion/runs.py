@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 import os
 from dataclasses import asdict, dataclass, field, replace
+from importlib import import_module
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 from bench.fashion import data
@@ -60,9 +62,29 @@ class Run:
         return self.seed == SEEDS[0] and self.name in {run.name for run in COMPARISON}
 
     @property
+    def is_algorithm(self) -> bool:
+        """Whether this run shows how an algorithm converges, so that every round's accuracy counts."""
+        return self.name in {run.name for run in CONVERGENCE}
+
+    @property
+    def has_pytorch(self) -> bool:
+        """Whether this run trains the second job's network, with PyTorch. All others use TensorFlow."""
+        return self.program in ("own-pytorch", "flower-pytorch")
+
+    @property
+    def library(self) -> str:
+        """The library of this run's network, which also names its job in tables."""
+        return "PyTorch" if self.has_pytorch else "Keras"
+
+    @property
     def needs_flower(self) -> bool:
-        """Whether this run needs the environment that has Flower."""
-        return self.program in ("flower", "flower-app")
+        """Whether this run needs an environment that has Flower. Both runs with PyTorch use the same one."""
+        return self.program in ("flower", "flower-app") or self.has_pytorch
+
+    @property
+    def own_code(self) -> ModuleType:
+        """The module with the network, the `fit` and the `evaluate` that a user would write."""
+        return import_module(f"bench.fashion.{self.library.lower()}_training")
 
     @property
     def settings(self) -> dict[str, Any]:
@@ -88,24 +110,35 @@ class Run:
         parts = data.SPLITS[self.split](y[: self.images], self.organisations, self.seed)
         return data.organisations(Examples(x, y), parts)
 
+    def prepared(self) -> tuple[dict[str, Any], dict[str, Any]]:
+        """Return each organisation's training images and held-out images, as the run's own code takes them."""
+        training, held_out = (
+            {name: self.own_code.prepare(own, is_training=is_training) for name, own in examples.items()}
+            for examples, is_training in zip(self.examples(), (True, False), strict=True)
+        )
+        return training, held_out
 
-_FABRIC_FL = Run("fabric-fl", "fabric-fl, with scores", times=3)
+
+PYTORCH_ROUNDS = 10
+_FABRIC_FL = Run("fabric-fl", "fabric-fl, built-in training", times=3)
 _TFF = Run("tff", "TensorFlow Federated's simulation", "tff", times=3)
 TARGETS = (
     _FABRIC_FL,
     Run("flower", "Flower's simulation", "flower", times=3),
-    Run("own-code", "fabric-fl, with scores and your own `fit`", "own-code", times=3),
-    Run("flower-app", "`fabric-fl run` with the same Flower App, with scores", "flower-app", times=3),
-    Run("fabric", "fabric-fl, with scores, on Hyperledger Fabric", engine="fabric", times=3),
+    Run("own-code", "fabric-fl, your own `fit`", "own-code", times=3),
+    Run("flower-app", "`fabric-fl run` with the same Flower App", "flower-app", times=3),
+    Run("fabric", "fabric-fl, built-in training, on Hyperledger Fabric", engine="fabric", times=3),
+    Run("own-pytorch", "fabric-fl, your own `fit`", "own-pytorch", rounds=PYTORCH_ROUNDS, times=3),
+    Run("flower-pytorch", "Flower's simulation", "flower-pytorch", rounds=PYTORCH_ROUNDS, times=3),
 )
-"""The runs that the targets compare. They count only if they were measured in turns, at one Git commit."""
+"""The runs of the README's table. They count only if they were measured in turns, at one Git commit."""
 COMPARISON = (
     *TARGETS,
     _TFF,
     Run("steps", "bare training steps", "steps", times=3),
-    Run("one-process", "fabric-fl, with scores, without `processes`", has_processes=False),
-    Run("masked", "fabric-fl, masked", fields={"masking": {"groups": 1}}),
-    Run("keras", "Keras, with all images in one place", "pooled", times=3),
+    Run("one-process", "fabric-fl, built-in training, without `processes`", has_processes=False),
+    Run("masked", "fabric-fl, built-in training, masked", fields={"masking": {"groups": 1}}),
+    Run("keras", "all images in one place", "pooled", times=3),
     *(replace(run, seed=seed, times=1) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
 )
 

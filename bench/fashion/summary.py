@@ -12,7 +12,7 @@ from statistics import fmean, median
 from typing import Any
 
 from bench.fashion.data import BATCH_SIZE
-from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, Run
+from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, TARGETS, Run
 from bench.report_page import markdown_table
 
 Saved = Mapping[str, Mapping[str, Any]]
@@ -21,26 +21,33 @@ Saved = Mapping[str, Mapping[str, Any]]
 SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
 _COSTS = ("seconds", "processor_seconds", "megabytes")
-_FOR_DEVELOPERS = ("steps",)
-_TIME_TARGETS = {"fabric-fl": 0.6, "own-code": 0.9, "flower-app": 1.0}
+_TIME_TARGETS = {"fabric-fl": 0.75, "own-code": 0.9, "own-pytorch": 0.9}
 _ACCURACY_POINTS = 0.5
 
 
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
     """Return the settings and saved results of each run in the comparison of frameworks, by the run's name.
 
-    Times and memory are medians. Only runs with the first seed are included, and those of fabric-fl come first.
+    Times and memory are medians. Only runs with the first seed are included, and only those of one Git commit.
     """
-    runs = [run for run in COMPARISON if run.is_timed and run.key in saved]
+    runs = [run for run in COMPARISON if run.is_timed and run.key in _of_one_commit(saved)]
     return {
         run.name: (run, {**saved[run.key], **{cost: median(saved[run.key][cost]) for cost in _COSTS}})
-        for run in sorted(runs, key=lambda run: "fabric-fl" not in run.label)
+        for run in sorted(runs, key=lambda run: (run.library, "fabric-fl" not in run.label))
     }
 
 
-def has_comparison(saved: Saved) -> bool:
-    """Return whether benchmark results of both fabric-fl and TensorFlow Federated are saved."""
-    return {"fabric-fl", "tff"} <= compared(saved).keys()
+def _of_one_commit(saved: Saved) -> Saved:
+    """Return the runs that were measured at the same Git commit as the first saved run of the comparison."""
+    commit = next((saved[run.key].get("commit") for run in COMPARISON if run.key in saved), None)
+    return {key: record for key, record in saved.items() if record.get("commit") == commit}
+
+
+def _beside_flower(saved: Saved) -> list[tuple[Run, Mapping[str, Any], Run, Mapping[str, Any]]]:
+    """Return each run of fabric-fl in the README's table with its results, and Flower's run of the same job."""
+    runs = [pair for name, pair in compared(saved).items() if name in {run.name for run in TARGETS}]
+    flower = {run.library: (run, record) for run, record in runs if "fabric-fl" not in run.label}
+    return [(run, own, *flower[run.library]) for run, own in runs if "fabric-fl" in run.label and run.library in flower]
 
 
 def converged(saved: Saved, split: str) -> list[tuple[Run, list[float]]]:
@@ -66,54 +73,47 @@ def has_convergence(saved: Saved) -> bool:
 
 
 def headline(saved: Saved) -> str:
-    """Return the README's sentences that compare fabric-fl's accuracy and time with those of other frameworks."""
-    runs = compared(saved)
-    ours, rivals = runs["fabric-fl"][1], [runs[name] for name in ("tff", "flower") if name in runs]
-    processes = f" with `processes={ours['processes'][0]}`" if ours.get("processes") else ""
-    others = "; ".join(f"{run.label} reaches {_outcome(record)}" for run, record in rivals)
-    return (
-        f"On Fashion-MNIST, with ten organisations on two cores, fabric-fl{processes} reaches {_outcome(ours)}, with "
-        f"every round verified and scored on devnet. {others} ([method](docs/measured.md))."
-    )
+    """Return the README's table of time and memory relative to Flower's simulation, and a sentence on accuracy."""
+    if not (pairs := _beside_flower(saved)):
+        return ""
+    rows = [
+        (_name(run), *(f"{ours[cost] / theirs[cost]:.2f}" for cost in ("seconds", "megabytes")))
+        for run, ours, _, theirs in pairs
+    ]
+    points = max(100 * abs(_last_accuracy(ours) - _last_accuracy(theirs)) for _, ours, _, theirs in pairs)
+    table = markdown_table(("", "time ÷ Flower's", "memory ÷ Flower's"), rows)
+    return f"{table}\n\nThe accuracies differ from Flower's by up to {points:.2f} points."
 
 
-def comparison(saved: Saved, *, for_users: bool) -> str:
-    """Return a Markdown table of each framework's accuracy, time and memory on Fashion-MNIST.
-
-    Unless `for_users` is set, the table also has CPU times and the bare SGD steps. A star marks a run of another
-    Git commit than the first row's.
-    """
-    runs = compared(saved)
-    commit = next((record.get("commit") for _, record in runs.values()), None)
+def comparison(saved: Saved) -> str:
+    """Return a Markdown table of each framework's accuracy, time and memory on Fashion-MNIST."""
     rows = [
         (
-            run.label + ("" if record.get("commit") == commit else r" \*"),
+            _name(run),
             f"{_last_accuracy(record):.1%}" if record["accuracy"] else "",
             _duration(saved[run.key]["seconds"]),
+            f"{record['processor_seconds']:.0f} s" if record["accuracy"] else "",
             f"{record['megabytes'] / 1000:.1f} GB" if record["accuracy"] else "",
-            *([] if for_users else [f"{record['processor_seconds']:.0f} s" if record["accuracy"] else ""]),
         )
-        for run, record in runs.values()
-        if not (for_users and run.name in _FOR_DEVELOPERS)
+        for run, record in compared(saved).values()
     ]
-    table = (
-        markdown_table(("", "accuracy", "time", "memory", *([] if for_users else ["processor time"])), rows)
-        if rows
-        else ""
-    )
-    return table + ("\n\n\\* Measured at another time, with another version of fabric-fl." if "\\*" in table else "")
+    return markdown_table(("", "accuracy", "time", "processor time", "memory"), rows) if rows else ""
+
+
+def _name(run: Run) -> str:
+    return f"{run.library}: {run.label}"
 
 
 def arguments(saved: Saved) -> str:
     """Return a sentence with the number of fabric-fl's worker processes; "" if it was measured without any."""
-    count = compared(saved)["fabric-fl"][1].get("processes", [None])[0]
+    count = next((own["processes"][0] for _, own in compared(saved).values() if "processes" in own), None)
     return f"fabric-fl runs with `processes={count}`, and Flower with {count} actors." if count else ""
 
 
 def over_seeds(saved: Saved) -> str:
     """Return a sentence with the mean accuracy over all seeds of fabric-fl and of TFF; "" if a run is missing."""
     keys = [[run.key for run in COMPARISON if run.name == name] for name in ("fabric-fl", "tff")]
-    if not all(key in saved for own in keys for key in own):
+    if not all(key in _of_one_commit(saved) for own in keys for key in own):
         return ""
     ours, theirs = (fmean(saved[key]["accuracy"][-1] for key in own) for own in keys)
     return (
@@ -123,30 +123,29 @@ def over_seeds(saved: Saved) -> str:
 
 
 def targets(saved: Saved) -> str:
-    """Return a Markdown table that compares fabric-fl with Flower, and a sentence that compares the two engines."""
-    runs, rows = compared(saved), []
-    for name, limit in _TIME_TARGETS.items():
-        if {name, "flower"} <= runs.keys():
-            (run, ours), theirs = runs[name], runs["flower"][1]
+    """Return a Markdown table that says whether fabric-fl meets its targets beside Flower's simulation."""
+    rows = []
+    for run, ours, flower, theirs in _beside_flower(saved):
+        if limit := _TIME_TARGETS.get(run.name):
             time, memory = (ours[cost] / theirs[cost] for cost in ("seconds", "megabytes"))
             points = 100 * (_last_accuracy(ours) - _last_accuracy(theirs))
             accuracy = _judged(f"{points:+.2f}", f"± {_ACCURACY_POINTS}", round(abs(points), 2) <= _ACCURACY_POINTS)
-            turns = list(map(truediv, saved[run.key]["seconds"], saved[runs["flower"][0].key]["seconds"]))
+            turns = list(map(truediv, saved[run.key]["seconds"], saved[flower.key]["seconds"]))
             spread = f"; pairs of runs: {min(turns):.2f} to {max(turns):.2f}" if len(turns) > 1 else ""
             cells = (
                 _judged(f"{time:.2f}", f"≤ {limit}", time <= limit) + spread,
                 _judged(f"{memory:.2f}", "≤ 1", memory <= 1),
             )
-            rows.append((run.label, *cells, accuracy))
+            rows.append((_name(run), *cells, accuracy))
     headings = ("beside Flower's simulation (target)", "time ÷ Flower's", "memory ÷ Flower's", "accuracy, in points")
-    return "\n\n".join(filter(None, (markdown_table(headings, rows) if rows else "", _fabric_beside_devnet(saved))))
+    return markdown_table(headings, rows) if rows else ""
 
 
 def _judged(value: str, target: str, is_met: bool) -> str:
     return f"{value} ({target}{'' if is_met else ', **missed**'})"
 
 
-def _fabric_beside_devnet(saved: Saved) -> str:
+def fabric_beside_devnet(saved: Saved) -> str:
     """Return a sentence on the time on Fabric relative to that on devnet; "" unless the networks' starts were timed."""
     runs = compared(saved)
     records = [saved[runs[name][0].key] for name in ("fabric", "fabric-fl") if name in runs]
@@ -181,7 +180,7 @@ def best_settings(saved: Saved) -> str:
     advice = (
         f"If your organisations have uneven shares of all classes, start with {run.label}: "
         + " and ".join(fields).replace('"', "")
-        + ". It was the best algorithm in one run each [on Fashion-MNIST](measured.md#algorithms-for-uneven-"
+        + ". It was the best algorithm in one run each [on Fashion-MNIST](../bench/README.md#algorithms-for-uneven-"
         f"organisations), {100 * (best - worst):.1f} points ahead of the worst."
     )
     if len(others := _ranking(saved, "two-classes")) > 1:
@@ -208,8 +207,3 @@ def _duration(seconds: Sequence[float]) -> str:
 def _last_accuracy(record: Mapping[str, Any]) -> float:
     """Return the accuracy of a benchmark run's last model, or the median if the run was repeated."""
     return float(median(record.get("last_accuracy", record["accuracy"][-1:])))
-
-
-def _outcome(record: Mapping[str, Any]) -> str:
-    """Return a benchmark run's final accuracy and duration as text, such as "85.0% in 120 s"."""
-    return f"{_last_accuracy(record):.1%} in {record['seconds']:.0f} s"

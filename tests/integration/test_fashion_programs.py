@@ -45,9 +45,9 @@ def test_a_run_is_measured_once_and_saved(folder):
 
     assert first.returncode == 0, first.stderr
     assert (first.stderr.count("measuring"), second.stderr.count("measuring")) == (len(names), 0)
-    assert "| fabric-fl, with scores |" in second.stdout
+    assert "| Keras: fabric-fl, built-in training |" in second.stdout
     saved = json.loads((folder / "runs.json").read_text())["fabric-fl/dirichlet/0"]
-    assert len(saved["accuracy"]) == 2
+    assert len(saved["accuracy"]) == 1
     assert saved["megabytes"][0] > 200  # TensorFlow alone takes that much.
 
 
@@ -58,6 +58,14 @@ def test_a_run_ends_at_its_time_limit(folder):
     ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
     assert (ended.returncode, "took longer than --limit, 0.1 s" in ended.stderr) == (1, True)
+
+
+def test_a_run_on_other_images_does_not_reach_the_manual(folder):
+    command = [sys.executable, "-m", "bench.fashion", "--only", "fabric-fl", "--limit", "0.1", "--folder", str(folder)]
+
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+    assert (ended.returncode, "does not hold all of Fashion-MNIST" in ended.stderr) == (2, True)
 
 
 @pytest.mark.parametrize("has_package", [True, False])

@@ -2,15 +2,18 @@
 
 import json
 from pathlib import Path
+from types import SimpleNamespace
 
-from bench import costs, results
+import pytest
+
+from bench import costs, large_model, lines, many, results
 
 PAGE = Path(__file__).parents[2] / "bench" / "README.md"
 
 
 def test_the_page_shows_the_results_that_are_committed():
     assert results.block("bench", results.tables()) in PAGE.read_text()
-    assert results.block("costs", costs.text(json.loads(results.FILE.read_text()))) in results.MANUAL.read_text()
+    assert results.block("costs", results.cost_tables()) in results.MANUAL.read_text()
     for name, text in results.large_model_tables().items():
         assert results.block(name, text) in results.LARGE_MODELS.read_text()
 
@@ -42,3 +45,62 @@ def test_a_part_that_is_measured_again_leaves_the_others_as_they_were(tmp_path, 
     assert saved["cores"] >= 1
     assert saved["sha256_gb_per_s"] > 0
     assert {"commit", "changed_since"} <= saved.keys()
+
+
+def test_the_manual_shows_the_cost_of_rounds_of_one_commit():
+    parts = {}
+    for commit, *network in [("a", "fabric", 10, 2000), ("b", "fabric", 10, 0), ("a", "devnet", 100, 0)]:
+        name, figures = costs.part_name(*network), zip(costs.FIGURES, (6.04, 4.5, 18, 1.25), strict=True)
+        parts[name] = {
+            "commit": commit,
+            "results": [{"name": f"{name}: {of}", "value": value} for of, value in figures],
+        }
+
+    assert costs.text(parts, "a").splitlines()[-3:] == [
+        "|---|--:|--:|--:|--:|--:|--:|",
+        "| devnet | 100 | 6.0 s | 4.5 s | 45 ms | 18 | 1.25 |",
+        "| Hyperledger Fabric, batch timeout of 2 s | 10 | 6.0 s | 4.5 s | 450 ms | 18 | 1.25 |",
+    ]
+    assert costs.text(parts, "c") == ""
+
+
+def test_checkouts_are_compared_by_their_medians():
+    def runs(*seconds):
+        return [{costs.TIME: each, costs.PROCESSOR: 2, "peers": 1} for each in seconds]
+
+    table = many.comparison({"new": runs(9, 3, 2), "old": runs(4, 6, 5)})
+
+    assert "| seconds | 3.00 (2.00 to 9.00) | 5.00 (4.00 to 6.00) |" in table
+    assert "| seconds ÷ the last column's | 0.60 | 1.00 |" in table
+
+
+def test_transfers_are_the_time_in_which_any_line_carries_bytes(monkeypatch):
+    first, second = lines.Direction(rate=10), lines.Direction(rate=10)
+    for now, direction, count in [(1.1, first, 20), (2.1, first, 20), (2.1, second, 10), (7.1, second, 30)]:
+        monkeypatch.setattr(lines, "time", SimpleNamespace(monotonic=lambda now=now: now))
+        direction.book(count)  # The first is busy from 1 to 5, and the second from 2 to 3 and from 7 to 10.
+
+    assert lines.busy_seconds([first, second], 0, 20) == pytest.approx(7)
+    assert lines.busy_seconds([first, second], 4, 8) == pytest.approx(2)
+    assert lines.busy_seconds([second], 4, 6) == 0
+
+
+def test_the_table_of_ten_organisations_divides_their_medians_by_flowers(tmp_path, monkeypatch):
+    def ends(own_lines, transfers, whole):
+        own_lines[0].up.busy.append((0, transfers))
+        return [0, whole]
+
+    flower = iter([(8, 10), (7, 30), (9, 9)])
+    monkeypatch.setattr(large_model, "_flower_ends", lambda own, *_: (ends(own, *next(flower)), "1.0"))
+    monkeypatch.setattr(large_model, "_ends", lambda own, *_, bits=32, **__: ends(own, 2 * bits, 2 * bits + 1))
+    monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
+    measured = large_model.ten_members()
+    part = {"cores": 2, "load": 1, "results": [result.to_json() for result in measured]}
+    results.FILE.write_text(json.dumps({"ten on slow lines": part}))
+
+    assert results.large_model_tables()["ten"].splitlines()[2:5] == [
+        "| Flower | 8.0 s |  | 10.0 s |  |",
+        "| the defaults, with 32 bits and seven validators | 64.0 s | 8.00 | 65.0 s | 6.50 |",
+        "| `bits=8`, and all ten validate | 16.0 s | 2.00 | 17.0 s | 1.70 |",
+    ]
+    assert [(result.value, result.holds) for result in measured if result.target] == [(2, False)]

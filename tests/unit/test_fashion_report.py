@@ -1,5 +1,6 @@
 """The splits of Fashion-MNIST, and what the manual says of the saved runs."""
 
+import re
 import sys
 
 import numpy as np
@@ -32,11 +33,12 @@ def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
         assert results.block("fashion", text) in (results.ROOT / path).read_text()
 
 
-def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
+def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     file = tmp_path / "runs.json"
     seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80], "fabric": [150, 130, 170]}
+    seconds |= {"own-pytorch": [95], "flower-pytorch": [100]}
     starts = {"fabric-fl": [10, 5, 10], "fabric": [50, 40, 40]}
-    last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83}
+    last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83, "flower-pytorch": 0.812}
     for run in (*COMPARISON, *CONVERGENCE):
         best = 0.9 if run.name == "pooled" else 0.5
         accuracy = [] if run.name == "steps" else [best] * 5 + [last.get(run.name, 0.8 + run.seed / 100)] * 5
@@ -47,21 +49,22 @@ def test_tables_sentences_and_pictures_follow_from_the_runs(tmp_path):
 
     printed, pages = report.write(file), report.blocks(report.read(file))
 
-    assert "| fabric-fl, with scores | 0.75 (≤ 0.6, **missed**) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
-    assert "own `fit` | 0.88 (≤ 0.9) |" in printed
-    assert "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times as long" in printed
-    assert "fabric-fl with `processes=2` reaches 80.0% in 60 s" in pages["README.md"]
+    assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.75) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
+    assert "| Keras: fabric-fl, your own `fit` | 0.88 (≤ 0.9) |" in printed
+    assert "| PyTorch: fabric-fl, your own `fit` | 0.95 (≤ 0.9, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
+    assert re.findall(r"\| ([\d.]+) \| 1.00 \|", pages["README.md"]) == ["0.75", "0.88", "0.88", "1.88", "0.95"]
+    assert "differ from Flower's by up to 1.20 points" in pages["README.md"]
+    assert "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times" in pages["docs/measured.md"]
     assert "`processes=2`, and Flower with 2 actors" in pages["docs/measured.md"]
-    assert "| fabric-fl, masked \\* |" in pages["docs/measured.md"]
-    assert "| Flower's simulation | 80.0% | 80 s | 1.2 GB |" in pages["docs/measured.md"]
-    assert "| fabric-fl, with scores | 80.0% | 60 s (55 to 90) | 1.2 GB |" in pages["docs/measured.md"]
+    assert "training, masked" not in pages["docs/measured.md"], "it was measured at another commit"
+    assert "| Keras: Flower's simulation | 80.0% | 80 s | 99 s | 1.2 GB |" in pages["docs/measured.md"]
+    assert "built-in training | 80.0% | 60 s (55 to 90) | 99 s | 1.2 GB |" in pages["docs/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
-    assert "five epochs in a row reach 90.0%" in pages["docs/measured.md"]
-    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measured.md"]
-    assert "bare training steps" not in pages["docs/measured.md"]
+    assert "five epochs in a row reach 90.0%" in pages["bench/README.md"]
+    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["bench/README.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
     assert "With two classes each, FedAdam was the best" in pages["docs/models.md"]
-    assert sorted(path.name for path in tmp_path.glob("*.png")) == ["convergence.png", "fashion.png"]
+    assert [path.name for path in tmp_path.glob("*.png")] == ["convergence.png"]
 
 
 def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diverged():
@@ -75,23 +78,24 @@ def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diver
     assert "start with FedProx" in pages["docs/models.md"]
     assert "batch_size: 64" in pages["docs/models.md"]
     assert pages["docs/models.md"].endswith("5.0 points ahead of the worst.")
-    assert "two classes" not in pages["docs/measured.md"]
+    assert "two classes" not in pages["bench/README.md"]
 
 
+@pytest.mark.parametrize("name", ["flower", "flower-pytorch"])
 @pytest.mark.parametrize("has_unshare", [True, False])
-def test_flower_is_skipped_where_it_cannot_be_confined_to_loopback(has_unshare, tmp_path, monkeypatch, capsys):
+def test_flower_is_skipped_where_it_cannot_be_confined_to_loopback(name, has_unshare, tmp_path, monkeypatch, capsys):
     if has_unshare:
         (tmp_path / "unshare").write_text("#!/bin/sh\nexit 1\n")
         (tmp_path / "unshare").chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path))
-    monkeypatch.setenv("FLOWER_PYTHON", "/bin/false")
+    monkeypatch.setenv("FLOWER_PYTHON" if name == "flower" else "FLOWER_PYTORCH_PYTHON", "/bin/false")
     monkeypatch.setattr(command.signal, "signal", lambda *_: None)
     monkeypatch.setattr(command, "measure", lambda *_: pytest.fail("Flower was started"))
-    monkeypatch.setattr(sys, "argv", ["fashion", "--only", "flower", "--results", str(tmp_path / "runs.json")])
+    monkeypatch.setattr(sys, "argv", ["fashion", "--only", name, "--results", str(tmp_path / "runs.json")])
 
     command.main()
 
-    assert "skipping flower/dirichlet/0: Ray runs only in a network namespace" in capsys.readouterr().err
+    assert f"skipping {name}/dirichlet/0: Ray runs only in a network namespace" in capsys.readouterr().err
 
 
 def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, monkeypatch):
@@ -116,7 +120,7 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
 
     assert measured == ["fabric-fl", "steps", "masked", "interrupted", *["fabric-fl", "steps"] * 2]
     assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [1, 5, 7]
-    assert "| fabric-fl, with scores | 50.0% | 5 s (1 to 7) |" in report.write(file)
+    assert "| Keras: fabric-fl, built-in training | 50.0% | 5 s (1 to 7) |" in report.write(file)
 
     monkeypatch.setattr(sys, "argv", [*arguments, "--again", "--times", "1"])
     command.main()
@@ -127,7 +131,8 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
     monkeypatch.setattr(sys, "argv", arguments)
     command.main()
 
-    assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [12, 14, 16]
+    assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [12, 15, 17]
+    assert report.read(file)["masked/dirichlet/0"]["commit"] == "second"
 
 
 def test_the_targets_compare_only_runs_of_one_commit(tmp_path, monkeypatch):

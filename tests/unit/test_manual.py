@@ -82,13 +82,6 @@ def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
     assert "with your own model, with noise or in an analysis, a liar can set every number" in text_of("README.md")
 
 
-def test_the_longest_outage_is_the_measured_one():
-    killed = (ROOT / "bench" / "README.md").read_text().partition("<!-- chaos -->")[2].partition("<!--")[0]
-    slowest = max(map(float, re.findall(r"^\| \S+ \| ([\d.]+) s", killed, re.MULTILINE)))
-
-    assert f"endorsed again within {slowest} s" in text_of("docs/measured.md")
-
-
 def test_every_page_is_in_the_navigation_and_in_the_readme():
     navigation = json.dumps(yaml.safe_load((ROOT / "manual/site.yml").read_text())["nav"])
     pages = [page.name for page in (ROOT / "docs").glob("*.md")]

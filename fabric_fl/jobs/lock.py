@@ -95,9 +95,8 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
     make_folder(folder)
     with writing(folder / _LOCK):
         (folder / _GUARD).touch()
-        lock = (folder / _LOCK).open("w")
-    with lock:
-        _acquire_job_lock(lock, folder, task, waits)
+    with ExitStack() as owned:
+        _acquire_job_lock(owned, folder, task, waits)
         held.add(folder)
         try:
             with recording_exit_status(private, task):
@@ -118,8 +117,11 @@ def is_job_running(private: Path, task: str) -> bool | None:
 
     It is unknown if there is no lock file, for example because the job runs on another machine.
     """
-    with _guarded(private / task):
-        return _is_locked(private / task)
+    folder = private / task
+    if not os.path.exists(folder / _LOCK):  # noqa: PTH110 - Path.exists raises an error in an unreadable folder.
+        return None  # There may be no guard yet either, so a first job could start during the check.
+    with _guarded(folder):
+        return _is_locked(folder)
 
 
 def _is_locked(folder: Path) -> bool | None:
@@ -155,9 +157,9 @@ def _try_to_lock(file: IO[str]) -> bool:
     return True
 
 
-def _acquire_job_lock(file: IO[str], folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
+def _acquire_job_lock(owned: ExitStack, folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
     """Lock the job's lock file. If another job holds it, raise JobRunningError, or call `waits` and wait for it."""
-    attempt = partial(_try_to_become_owner, file, folder, task)
+    attempt = partial(_try_to_become_owner, owned, folder, task)
     if poll_until(attempt, _LOOK_S, _ENDING_S):
         return
     other = f"another job takes part in {task} for this organisation: {_read_lock_owner(folder)}"
@@ -167,12 +169,15 @@ def _acquire_job_lock(file: IO[str], folder: Path, task: str, waits: Callable[[s
     poll_until(attempt, _LOOK_S)
 
 
-def _try_to_become_owner(file: IO[str], folder: Path, task: str) -> bool:
-    """Take the lock and record this process as its owner; return False if another process holds it.
+def _try_to_become_owner(owned: ExitStack, folder: Path, task: str) -> bool:
+    """Take the lock until `owned` closes, and record this process; return False if another process holds the lock.
 
+    The lock file is created under the guard, because a lock file that is not locked means that a job has ended.
     If the file system has no locks, log a warning and continue without one.
     """
-    with _guarded(folder):
+    with _guarded(folder), ExitStack() as opened:
+        with writing(folder / _LOCK):
+            file = opened.enter_context((folder / _LOCK).open("w"))
         try:
             if not _try_to_lock(file):
                 return False
@@ -182,6 +187,7 @@ def _try_to_become_owner(file: IO[str], folder: Path, task: str) -> bool:
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
             write_atomically(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
+        owned.push(opened.pop_all())
     return True
 
 

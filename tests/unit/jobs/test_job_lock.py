@@ -91,6 +91,18 @@ def test_probes_do_not_mistake_each_other_for_a_job(tmp_path):
         assert set(pool.map(lambda _: is_job_running(tmp_path, "heart"), range(2000))) == {False}
 
 
+def test_first_job_is_never_seen_as_ended_while_it_starts(tmp_path, monkeypatch):
+    guarded, seen = lock._guarded, []
+
+    def probe_first(folder):
+        seen.append(lock._is_locked(folder))
+        return guarded(folder)
+
+    monkeypatch.setattr(lock, "_guarded", probe_first)
+    with job_lock(tmp_path, "heart"):
+        assert seen == [None]
+
+
 def test_job_of_a_version_without_the_guard_is_seen(other, tmp_path):
     (tmp_path / "heart" / "job.guard").unlink()
 

@@ -13,6 +13,7 @@ from hlf import import_aliases
 
 if TYPE_CHECKING:
     from fabric_fl.errors import FabricFLError
+    from fabric_fl.learning.own_code.job import Job
     from fabric_fl.learning.own_code.models import weights_of
     from fabric_fl.participant import CommittedModel, Participant, connect
     from fabric_fl.sdk.local import LocalNetwork, local_network
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 __all__ = [
     "CommittedModel",
     "FabricFLError",
+    "Job",
     "LocalNetwork",
     "Participant",
     "Result",
@@ -36,6 +38,7 @@ __getattr__ = loader(
     {
         "CommittedModel": "participant",
         "FabricFLError": "errors",
+        "Job": "learning.own_code.job",
         "LocalNetwork": "sdk.local",
         "Participant": "participant",
         "Result": "sdk.result",

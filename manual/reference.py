@@ -22,13 +22,12 @@ Pages = Iterator[tuple[str, str]]
 
 _FURTHER_NAMES = {
     "results": (
-        "Scores, history and jobs",
+        "Scores and history",
         "fabric_fl.sdk.result.Scores",
         "fabric_fl.sdk.result.Score",
         "fabric_fl.sdk.history.History",
         "fabric_fl.sdk.history.OrganisationMetrics",
         "fabric_fl.sdk.rounds.CommittedRound",
-        "fabric_fl.learning.own_code.job.Job",
     ),
     "trainer": (
         "Trainers",

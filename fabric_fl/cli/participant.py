@@ -7,9 +7,7 @@ benefit of the common model over local ones.
 
 from __future__ import annotations
 
-import difflib
 import sys
-import time
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import partial
@@ -38,15 +36,12 @@ from fabric_fl.errors import FabricFLError
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
     from fabric_fl.learning import Trainer
-    from fabric_fl.ledger import FLLedger
     from fabric_fl.participant import CommittedModel, Participant
     from fabric_fl.workspace.approval_requests import ApprovalCheck
     from fl_chaincode.records import Task
 
-_POLL_S = 0.5
 _SOURCES = "Name the data: a table with --data, a log of decisions with --log, or machines with --devices."
 _LEFT = "{} has permanently stopped taking part."
-_NO_TASK = "Check its ID; `fabric-fl task list` shows the tasks. With --wait, this command waits until it is created."
 
 
 @click.group(
@@ -327,27 +322,11 @@ def _wait_for_model_kind(task: str, profile: Path, *, wait: bool) -> str | None:
     Return None if only the preliminary task exists so far, in which the organisations count their records.
     """
     from fabric_fl.jobs.retry import LedgerOutage
-    from fabric_fl.ledger.client import LONGEST_ID
-    from fabric_fl.tasks.taskgroup import Question
+    from fabric_fl.jobs.task_lookup import current_task
 
-    is_reported = False
     with open_session(profile) as session:
         outage = LedgerOutage(session.ledger, _eprint)
-
-        def find_record() -> Task | None:
-            question = Question(session.ledger, task)
-            return question.task or question.counts
-
-        while (record := outage.call_with_retry(find_record)) is None:
-            if not wait or len(task) > LONGEST_ID:
-                remedy = f"{_hint(task, session.ledger)}{_NO_TASK}"
-                raise FabricFLError(f"there is no task {task}", code="FL-TASK-UNKNOWN", remedy=remedy)
-            if not is_reported:
-                _eprint(
-                    f"{task} does not exist yet. Waiting until it is created. {_hint(task, session.ledger)}".rstrip()
-                )
-                is_reported = True
-            time.sleep(_POLL_S)
+        record = current_task(session.ledger, task, outage, _eprint, wait=wait, option="--wait")
     return _usable_kind(record) if record.id == task else None
 
 
@@ -442,11 +421,6 @@ def _ask_about_spending(me: Participant, task: str) -> None:
         me.spending.set_stated_epsilon(
             budget, click.prompt(question, default=float(spent_of(budget)), type=float, err=True)
         )
-
-
-def _hint(task: str, ledger: FLLedger) -> str:
-    similar = difflib.get_close_matches(task, [known.id for known in ledger.tasks()], n=1, cutoff=0.75)
-    return f"Did you mean {similar[0]}? " if similar else ""
 
 
 def _count_and_await_task(

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import os
 import pickle
-import time
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
 from functools import partial
@@ -16,6 +15,8 @@ from fabric_fl._waivers import Accept
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.project import BuiltApp, Project, flattened, require_flower
 from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.jobs.retry import LedgerOutage
+from fabric_fl.jobs.task_lookup import current_task
 from fabric_fl.learning.task_config import Scalar, config_text
 from fabric_fl.participant import connect
 from fabric_fl.sdk.local import local_network
@@ -32,7 +33,6 @@ logger = logging.getLogger(__name__)
 SIMULATED_TASK = "app"
 _USUAL_NODES = 3  # Flower has two, but scores and masks need three.
 _SIMULATED_BUDGET = 10_000
-_POLL_S = 1.0
 
 
 def run(
@@ -167,10 +167,9 @@ def _job(
     from fabric_fl.flower.grid import Part
 
     me = resources.enter_context(connect(profile, masked_only=is_masked))
-    if fields is None and me.ledger.find_task(task) is None:
-        logger.warning("waiting until %s exists. Its creator runs this command with `--create`", task)
-        while me.ledger.find_task(task) is None:
-            time.sleep(_POLL_S)
+    if fields is None:
+        notify = partial(logger.warning, "%s Its creator runs this command with `--create`.")
+        current_task(me.ledger, task, LedgerOutage(me.ledger, logger.warning), notify, wait=True)
     me.accepts_config = True  # `RunConfig` checks it value by value.
     logger.warning(
         "your ServerApp gets only your own organisation's replies, with the committed arrays in place of the trained "

@@ -58,6 +58,7 @@ class Job:
         steps: The task's fixed number of steps in a round, in place of `epochs`; None if it has none.
         batches: `job.batches()` yields the positions in `data` of each step's examples, as an array. They follow the
             task's `batch_size` and its `steps` or `epochs`, and are shuffled with `seed`.
+        rounds: The task's number of rounds, which is the last `round` unless the task stops early.
     """
 
     epochs: int
@@ -78,6 +79,7 @@ class Job:
     skip: Callable[[], None] = field(default=_without_skipping, repr=False)
     steps: int | None = None
     batches: Callable[[], Iterator[Array]] = field(default=lambda: iter(()), repr=False)
+    rounds: int = 1
 
     @classmethod
     def of(cls, task: TrainingTask, seed: int, device: Any = None, count: int = 0, **own: Any) -> Self:
@@ -89,7 +91,7 @@ class Job:
         settings = settings_of(task.optimizer, task.settings)
         fixed = (task.epochs, float(task.learning_rate), task.batch_size, task.optimizer)
         batches = partial(task.batches, partial(each_batch, count, task.batch_size, seed))
-        own |= {"config": config_of(task.config), "steps": task.steps, "batches": batches}
+        own |= {"config": config_of(task.config), "steps": task.steps, "batches": batches, "rounds": task.rounds}
         return cls(*fixed, seed, device, settings, task.round, **own)
 
 

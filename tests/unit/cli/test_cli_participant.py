@@ -40,9 +40,9 @@ def test_misspelt_task_id_gets_a_suggestion(call, clients, tmp_path, monkeypatch
     command = ("participant", "run", "--data", "patients.csv")
 
     assert call(*command, "diabets").stderr.splitlines() == [
-        "error FL-TASK-UNKNOWN: there is no task diabets",
+        "error FL-TASK-UNKNOWN: there is no task 'diabets'",
         "Did you mean diabetes? Check its ID; `fabric-fl task list` shows the tasks. "
-        "With --wait, this command waits until it is created.",
+        "With --wait, the job waits until it is created.",
     ]
     assert call(*command, "lungs").stderr.splitlines()[1].startswith("Check its ID; ")
 

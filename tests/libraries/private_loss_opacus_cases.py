@@ -454,6 +454,18 @@ def test_a_record_with_a_missing_value_counts_as_zero_unless_all_have_one(clippe
         clipped_sum(plain, data=(x * torch.nan, Y))
 
 
+@pytest.mark.parametrize("reduction", MEANS)
+def test_a_missing_value_never_removes_other_records_from_the_sum(clipped_sum, reduction):
+    loop, x = Loop("own weighted", reduction, "none", "float32"), X.clone()
+    x[0, 0] = torch.nan
+
+    if reduction == "squared norm / n":
+        with pytest.raises(TrainerError, match="passes one record's NaN"):
+            clipped_sum(loop, data=(x, Y))
+    else:
+        assert clipped_sum(loop, data=(x, Y)) == pytest.approx(clipped_sum(loop, data=(X[1:], Y[1:])), abs=1e-4)
+
+
 def test_the_memory_for_gradients_also_limits_batches_below_the_tasks_size(clipped_sum, monkeypatch):
     whole, sizes = clipped_sum(plain), []
     monkeypatch.setattr(private_round, "GRADIENT_BYTES", 4 * sum(weight.nbytes for weight in network().parameters()))

@@ -108,6 +108,8 @@ class LossCheck:
                 "rescales all others",
                 remedy=_PLAIN_MEAN,
             )
+        if not all(loss.isfinite().all() for loss in losses):
+            _require_contained_nan(losses, gradients, roots)
         self._batches.append(
             _Batch(
                 records,
@@ -215,6 +217,18 @@ def _require_independent_records(losses: Sequence[Any], gradients: Sequence[Any]
             remedy=_PLAIN_MEAN,
         )
     return any(direction.any() for direction in directions)
+
+
+def _require_contained_nan(losses: Sequence[Any], gradients: Sequence[Any], roots: Sequence[Any]) -> None:
+    """Raise TrainerError if NaN reaches the gradient of a total of the batch, and from there that of every record."""
+    totals = [edge for edge in _edges_below(roots, _is_layer_output) if _size(edge) == 1]
+    edges = [torch.autograd.graph.GradientEdge(*edge) for edge in totals]
+    slopes = torch.autograd.grad(losses, edges, gradients, retain_graph=True, allow_unused=True) if edges else ()
+    if not all(slope is None or slope.isfinite().all() for slope in slopes):
+        raise TrainerError(
+            "the loss passes one record's NaN or infinity on to the gradients of all others, as a squared norm does",
+            remedy=f"Check the data for missing values. {_PLAIN_MEAN}",
+        )
 
 
 def _has_constant_divisor(batches: Sequence[_Batch]) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType
@@ -107,6 +107,10 @@ class RoundInputs:
     def rows(self, updates: Sequence[UpdateInput]) -> tuple[tuple[UpdateInput, ...], ...]:
         """Return the updates in tuples: one per update or, with secure aggregation, one per complete masking group."""
         return summands(updates, self.groups)
+
+    def rows_of(self, senders: Collection[str]) -> tuple[tuple[UpdateInput, ...], ...]:
+        """Return the `rows` of the round's updates from these organisations."""
+        return self.rows([update for update in self.updates if update.participant in senders])
 
 
 def summands(

@@ -92,10 +92,7 @@ def shapley_round(
         FabricFLError: There are more than `MAX_PLAYERS` updates or groups (FL-SHAPLEY-MANY).
         AggregationError: `aggregate` failed.
     """
-    rows = {
-        row[0].participant: row
-        for row in inputs.rows([update for update in inputs.updates if update.participant in included])
-    }
+    rows = {row[0].participant: row for row in inputs.rows_of(included)}
     require_few_players(len(rows))
     layout = _read_model_file(inputs.model).layout
     zeros = {

@@ -121,13 +121,13 @@ def test_gossip_finds_other_organisations_within_seconds(engine, home):
     assert gossip["bootstrap"] == gossip["externalEndpoint"] == "localhost:7061"
 
 
-def test_five_peers_gossip_less_but_publish_changes_as_quickly(engine, home):
+def test_five_peers_gossip_less(engine, home):
     engine.programs(Plan("fabric", Consortium.default(5)), home)
 
     gossip = core(home, "peer0-org2")["peer"]["gossip"]
 
     intervals = ("aliveTimeInterval", "publishStateInfoInterval", "requestStateInfoInterval", "aliveExpirationTimeout")
-    assert [gossip[name] for name in intervals] == ["2s", "500ms", "4s", "10s"]
+    assert [gossip[name] for name in intervals] == ["2s", "4s", "4s", "10s"]
 
 
 def test_no_two_peers_wait_equally_long_before_they_try_to_connect_again(engine, home):

@@ -1,7 +1,8 @@
 """Channel policies that list the members, and the marks that keep these lists up to date.
 
 Fabric evaluates an implicit policy, such as MAJORITY Endorsement, for one member after the other, and verifies every
-signature again each time. With a list of the members, it verifies each signature once.
+signature again each time. With a list of the members, it verifies each signature once. `Readers` and `Writers` stay
+implicit: lists would save only a twentieth of a round of ten, and shut out a member added with Fabric's own tools.
 
 A list has a mark beside it: for `Endorsement`, the policy `ListedEndorsement`, such as MAJORITY Members. Nothing
 evaluates the mark. It says that the list follows the members, and by which rule. Channels of 0.4.0 and earlier have no

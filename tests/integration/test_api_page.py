@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
+from pages import Page
 from tff_tasks import run_program
 
 from fabric_fl.learning.trainer import OptionalMethods
@@ -16,8 +17,8 @@ def run_page(name):
     """Run a page's examples in their order, with no set-up, and return their variables."""
     names = {}
     try:
-        for block in re.findall(r"^```python\n(.*?)^```$", (DOCS / name).read_text(), re.MULTILINE | re.DOTALL):
-            exec(compile(block, name, "exec"), names)
+        for block in Page.read(name).blocks("python"):
+            exec(compile(block.text, name, "exec"), names)
     finally:
         if "network" in names:
             names["network"].close()
@@ -28,7 +29,7 @@ def run_page(name):
 def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path):
     """They run in a separate program, because they start TensorFlow Federated's own executor."""
     page = (DOCS / "tff.md").read_text().partition("\n## Continue in plain TFF")[0]  # export tests run the rest
-    script = "".join(re.findall(r"^```python\n(.*?)^```$", page, re.MULTILINE | re.DOTALL))
+    script = "".join(block.text for block in Page(page).blocks("python"))
     printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
 
     accuracies = [float(line.split()[2]) for line in printed.splitlines() if line[0].isdigit()]

@@ -46,6 +46,7 @@ nav:
   - Federated learning:
       - First program: index.md
       - Installing: installing.md
+      - tutorial-pytorch.md
       - How a round works: rounds.md
       - Train:
           - own-code.md

@@ -185,6 +185,8 @@ def first(command):
 def test_commands_run_as_they_are_printed():
     shown = {}
     for where, command, whole in (*on_pages(), *((where, command, True) for where, command in in_messages())):
+        if whole and where.startswith("tutorial-"):
+            continue  # Its own test runs its blocks, with its own files and tasks.
         shown[command] = (where, whole or shown.get(command, ("", False))[1])
     failed, reasons, ran = [], {}, 0
     for command, (where, whole) in sorted(shown.items(), key=lambda item: first(item[0])):

@@ -18,8 +18,8 @@ from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 _PACKAGES = ("fabric_fl", "hlf", "chaincode/fl_chaincode")
 _TABLES = ("FIELDS", "ARGUMENTS")
 _KEYWORDS = """\
-from collections.abc import Callable
-from typing import Any, Protocol
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, Literal, Protocol
 
 from fabric_fl._waivers import Accept
 from fl_chaincode.records import Task

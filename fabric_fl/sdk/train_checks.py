@@ -15,6 +15,11 @@ from fl_chaincode.records import Task
 logger = logging.getLogger(__name__)
 
 
+def given_options(**options: Any) -> dict[str, Any]:
+    """Return the keyword arguments that the caller has given: those that are not None."""
+    return {name: value for name, value in options.items() if value is not None}
+
+
 def require_accepted_config(task: Task, msp_id: str, accept: Accept) -> None:
     """Raise OptionError if a client would get another organisation's settings, which its own has not accepted."""
     if task.config is None or task.sponsor == msp_id or TASK_CONFIG in waived(accept):

@@ -29,9 +29,10 @@ def with_task_fields(method: F) -> F:
     signature = inspect.signature(method)
     *own, rest = signature.parameters.values()
     texts = {name: field.description(_OF_THE_CALL.get(name, "")) for name, field in FIELDS.items()} | dict(ARGUMENTS)
-    texts = {name: text for name, text in texts.items() if name not in signature.parameters}
-    added = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None) for name in texts]
+    unnamed = [name for name in texts if name not in signature.parameters]
+    added = [inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None) for name in unnamed]
     method.__signature__ = signature.replace(parameters=[*own, *added, rest])  # type: ignore[attr-defined]
-    lines = [_WRAPPER.fill(f"{name}: {text}") for name, text in texts.items()]
-    method.__doc__ = (inspect.getdoc(method) or "").replace(_REST, "\n".join([*lines, _REST]))
+    docstring = inspect.getdoc(method) or ""
+    lines = [_WRAPPER.fill(f"{name}: {text}") for name, text in texts.items() if f"\n    {name}: " not in docstring]
+    method.__doc__ = docstring.replace(_REST, "\n".join([*lines, _REST]))
     return method

@@ -30,6 +30,7 @@ from fabric_fl.learning import Export, SavedModel, describe_mlp
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.ledger import FLLedger, receipts
 from fabric_fl.ledger.receipts import ReceiptError
+from fabric_fl.sdk.host import Host
 from hlf import protoutil
 from hlf.gateway import EndorseError, connect
 from hlf.gateway.proposal import Proposal
@@ -328,9 +329,8 @@ def test_peers_are_asked_once_and_only_for_a_result_that_outlives_its_connection
 ):
     asked, receipt = [], FLLedger.receipt
     monkeypatch.setattr(FLLedger, "receipt", lambda self, *model: asked.append(model) or receipt(self, *model))
-    monkeypatch.setattr("fabric_fl.participant.CLOSING_S", 60)
 
-    with fl.connect(network["East"].profile) as me:
+    with fl.connect(network["East"].profile, host=Host(receipt_timeout=60)) as me:
         me.result("unpublished")
         kept = [me.result("study"), me.result("study")]
         gc.collect()
@@ -348,9 +348,8 @@ def test_silent_peers_do_not_keep_a_connection_from_closing(network, results, tm
         raise EndorseError("the peer does not answer")
 
     monkeypatch.setattr(Proposal, "endorse", hang)
-    monkeypatch.setattr("fabric_fl.participant.CLOSING_S", 0.1)
     try:
-        with fl.connect(network["East"].profile) as me:
+        with fl.connect(network["East"].profile, host=Host(receipt_timeout=0.1)) as me:
             result = me.result("study")
         file = result.save(tmp_path / "model.npz")
     finally:

@@ -1,6 +1,5 @@
 """A `LocalNetwork` on the in-memory ledger, for tests of the Python calls that need no peers."""
 
-import threading
 from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -13,6 +12,7 @@ from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.learning import Trainer
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.participant import Participant
+from fabric_fl.sdk.host import Host
 from fabric_fl.sdk.local import LocalNetwork
 
 NAMES = ("North", "South", "East")
@@ -44,12 +44,11 @@ def network_in_memory(
             store=stores[msp_id],
             others=stores,
             trainer=trainer,
-            worker=worker,
+            host=Host(worker, problems=problems),
             on_wait=notices.append,
             spent=SpentFile(folder / msp_id / "spent.json", private),
             **options,
         )
-        me._share(worker, None, problems, threading.Lock())
         resources.enter_context(me).register(name)
     for me in list(members.values())[: len(ids) // 2 + 1]:
         me.ledger.issue("tokens", ids[0], 100_000)

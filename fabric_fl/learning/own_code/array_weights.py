@@ -15,7 +15,8 @@ from fabric_fl.learning.library import ModelLibrary
 from fabric_fl.learning.nested_arrays.convert import array_like, as_array
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.roles import Part, Role, is_running_statistic
-from fabric_fl.learning.own_code.weights import Fit, Weights
+from fabric_fl.learning.own_code.signatures import Fit
+from fabric_fl.learning.own_code.weights import Weights
 from fabric_fl.learning.trainer import TrainingTask
 
 

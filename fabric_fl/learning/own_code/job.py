@@ -104,6 +104,7 @@ def track_reads(job: Job) -> tuple[Job, set[str]]:
             read.add(name)
             return getattr(job, name)
 
+    Watched.__name__ = Watched.__qualname__ = Job.__name__  # Python's errors name the class.
     return object.__new__(Watched), read
 
 

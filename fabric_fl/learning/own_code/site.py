@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -33,6 +34,8 @@ class Site:
         try:
             yield
         except Exception as error:
+            if function == "fit" and re.search(r"\bJob\b", str(error)):  # It may have taken the job for its data.
+                error.add_note("`fit(model, job)` gets a `Job` with the round's settings. Your data are `job.data`.")
             error.add_note(
                 f"This happened in `{function}` of {self.name}. The same call of `train` continues the task."
             )

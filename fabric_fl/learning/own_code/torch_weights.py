@@ -14,7 +14,8 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.own_code.containers import Containers
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.roles import Part, Role, is_running_statistic
-from fabric_fl.learning.own_code.weights import Fit, Weights
+from fabric_fl.learning.own_code.signatures import Fit
+from fabric_fl.learning.own_code.weights import Weights
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.model import require_module, unwrapped

@@ -21,11 +21,10 @@ from fabric_fl.learning.own_code.accounting import names_of, unlike_the_creators
 from fabric_fl.learning.own_code.architecture import Architecture
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.roles import Part, Role, with_chosen_roles
+from fabric_fl.learning.own_code.signatures import Fit
 from fabric_fl.learning.trainer import TrainingTask
 
 logger = logging.getLogger(__name__)
-
-Fit = Callable[[Any, Job], object]
 
 
 class Weights(ABC):

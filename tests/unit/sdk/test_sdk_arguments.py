@@ -5,7 +5,7 @@ import pandas as pd
 import pytest
 from network_in_memory import NAMES, network_in_memory
 
-from fabric_fl import FabricFLError
+from fabric_fl import FabricFLError, weights_of
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.datasets.examples import Examples
@@ -275,3 +275,14 @@ def test_a_stop_metric_that_no_built_in_trainer_measures_gets_a_warning():
     draft = draft_of(MODEL, {"id": "task", "trainers": NAMES, "stop": {"metric": "dice", "patience": 2}})
 
     assert "no built-in trainer measures dice" in draft.notes[0]
+
+
+@pytest.mark.parametrize("misuse", [tuple, len, lambda data: data[0], lambda data: data.shape])
+def test_a_fit_that_takes_the_job_for_its_data_is_told_where_they_are(network, misuse):
+    north, model = network["North"], [np.zeros(1)]
+    north.create_task("misused", weights_of(model), trainers=["North"], scoring={"rule": "none"})
+
+    with pytest.raises((TypeError, AttributeError), match="'Job'") as caught:
+        north.train("misused", (X, Y), model=model, fit=lambda _model, data: misuse(data))
+
+    assert "Your data are `job.data`." in caught.value.__notes__[0]

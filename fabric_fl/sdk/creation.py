@@ -19,6 +19,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
 from fabric_fl.tasks.notices import unmasked_notices
+from fabric_fl.tasks.registration_check import how_to_register, unregistered_notices
 from fabric_fl.tasks.resolve import is_same_task
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import Question
@@ -77,6 +78,8 @@ class Creator:
                 f"First, each organisation counts its records for {task}. Your call of `train` then creates the task; "
                 "so does this call, if you repeat it."
             )
+        if existing is None and not fields.get("trainers"):
+            notes += unregistered_notices(self._ledger, task)
         for note in (*draft.notes, *notes, *unmasked_notices(draft.spec)) if existing is None else ():
             self._notify(note)
         return created or Question(self._ledger, task).current
@@ -123,7 +126,7 @@ class Creator:
             raise LedgerRefused(
                 "FL-PARTICIPANT-UNKNOWN",
                 "no organisation is registered as a trainer",
-                remedy="Each organisation registers once, with `me.register(name)`.",
+                remedy=how_to_register(),
             )
         return tuple(able)
 

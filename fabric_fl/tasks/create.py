@@ -14,6 +14,7 @@ from fabric_fl.ledger.display_names import named
 from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.notices import task_notices
+from fabric_fl.tasks.registration_check import require_enough_registered
 from fabric_fl.tasks.resolve import resolve, with_msp_ids, with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
@@ -80,6 +81,7 @@ def checked_draft(
             single organisation's update or totals.
     """
     draft = resolve(ledger, draft)
+    require_enough_registered(ledger, draft.spec)
     require_funds(ledger, msp_id, draft)
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     if SITE_COLUMN not in waived(accept):

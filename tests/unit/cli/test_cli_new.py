@@ -23,18 +23,19 @@ def test_a_project_has_the_files_of_its_template_and_its_readme_is_shown(tmp_pat
 
 
 @pytest.mark.parametrize("library", templates())
-def test_each_template_fills_an_empty_folder_and_its_readme_has_one_command(tmp_path, library):
+def test_each_template_fills_an_empty_folder_and_its_readme_begins_with_one_command(tmp_path, library):
     files = json.loads(new(tmp_path, "--with", library, "--json").stdout)["files"]
 
     assert all((tmp_path / file).is_file() and not file.endswith(".pyc") for file in files)
-    _, command, _ = (tmp_path / "README.md").read_text().split("```")
+    command = (tmp_path / "README.md").read_text().split("```")[1].removeprefix("sh")
     assert len(command.strip().splitlines()) == 1
 
 
-def test_the_templates_for_keras_and_pytorch_differ_only_in_the_model():
+def test_the_templates_for_keras_and_pytorch_differ_only_in_the_model_and_its_format():
     keras, pytorch = templates()["keras"], templates()["pytorch"]
+    texts = {file.name: file.read_text().replace('.keras"', '.safetensors"') for file in keras.glob("*.py")}
 
-    differing = [file.name for file in keras.glob("*.py") if file.read_text() != (pytorch / file.name).read_text()]
+    differing = [name for name, text in texts.items() if text != (pytorch / name).read_text()]
 
     assert differing == ["model.py"]
 

@@ -12,6 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Self
 
+from fabric_fl.data.words import PLACEHOLDERS
+
 HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
 STRUCK_ROWS, UNEVEN_ROWS, QUOTED_ROWS = "struck-rows", "uneven-rows", "quoted-rows"
 UNITS, SIGNS, LIMITS = "units", "signs", "limits"
@@ -81,6 +83,10 @@ _OF_COLUMN = {
     },
 }
 _OF_CODE = {"missing": "{kind} in {name} counts as missing", "value": "{kind} in {name} counts as a value"}
+_OF_PLACEHOLDER = {
+    "missing": "“{kind}” in {name} counts as missing",
+    "other": "“{kind}” in {name} counts as the level for all other words",
+}
 _OF_POPULATION = {
     "yes": "some are patients of {kind}, so the analyses are compared",
     "no": "none are patients of {kind}",
@@ -105,6 +111,7 @@ def meanings_of(key: str) -> dict[str, str]:
     """Return the possible answers to the question with this key, each with its meaning; none if the key is unknown."""
     name, _, kind = key.rpartition(":")
     known = (_OF_CODE if _CODE.fullmatch(kind) else _OF_COLUMN.get(kind, {})) if name else _OF_TABLE.get(kind, {})
+    known = _OF_PLACEHOLDER if name and kind in PLACEHOLDERS else known
     known = _OF_POPULATION if name == SAME_PATIENTS else known
     return {answer: meaning.format(name=name, kind=kind) for answer, meaning in known.items()}
 

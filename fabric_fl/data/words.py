@@ -14,6 +14,7 @@ __all__ = [
     "NO",
     "NOTHING",
     "PERSONAL",
+    "PLACEHOLDERS",
     "TOTALS",
     "YES",
     "folded",
@@ -47,6 +48,9 @@ NOTHING = _split_into_word_set(
     "不详 未知 不明"
 )
 """Words that people commonly write for a missing value."""
+
+PLACEHOLDERS = NOTHING | {"\\n", "<na>"}
+"""These words, and those that MySQL, PostgreSQL and pandas write."""
 
 PERSONAL = _split_into_word_set(
     "id ids mrn ssn nhs name names surname firstname lastname vorname nachname nom prénom nombre apellido email mail "

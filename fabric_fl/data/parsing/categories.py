@@ -16,7 +16,7 @@ from fabric_fl.data.formats.source import TypedCells
 from fabric_fl.data.parsing.units import Quantity
 from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.values import Block, Integers, smallest_type
-from fabric_fl.data.words import ERRORS, NO, YES, folded, with_ascii_digits, without_zeros, word_of
+from fabric_fl.data.words import ERRORS, NO, PLACEHOLDERS, YES, folded, with_ascii_digits, without_zeros, word_of
 
 _CACHE_SIZE = 20_000
 _MISFIT = -2  # The code of an invalid cell, which the reader reports to the table's owner.
@@ -46,6 +46,11 @@ class WordCells:
         )
         highest = OTHER if isinstance(column, YesNo) else len(column.levels)
         self._type = smallest_type(_MISFIT, highest)
+
+    @property
+    def placeholders(self) -> Mapping[object, str]:
+        """The cells so far that got the code of `*`, although they may stand for a missing value, with their words."""
+        return self._known.placeholders
 
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
         """Map each distinct normalised text in a yes-no or categorical column's cells to its integer code.
@@ -117,10 +122,11 @@ class _CodeCache(dict[object, int]):
     def __init__(self, words: dict[str, int], missing: frozenset[str]) -> None:
         self._words = words
         self._missing = missing
+        self.placeholders: dict[object, str] = {}
 
     def __missing__(self, cell: object) -> int:
         # A date is invalid here: a spreadsheet has probably converted a level such as 1-2.
-        code = _MISFIT if isinstance(cell, date | time | timedelta) else self._code_of_word(word_of(cell))
+        code = _MISFIT if isinstance(cell, date | time | timedelta) else self._code_of_word(cell)
         if isinstance(cell, Quantity) and word_of(cell) not in self._words and isinstance(cell.number, float):
             # "50%" may be the level 0.5.
             code = self[round(cell.number / 100, 12) if cell.unit == "%" else cell.number]
@@ -128,13 +134,15 @@ class _CodeCache(dict[object, int]):
             self[cell] = code
         return code
 
-    def _code_of_word(self, word: str) -> int:
+    def _code_of_word(self, cell: object) -> int:
         """Return the code of a cell's normalised text; for an unknown text, that of the wildcard `*` or `_MISFIT`."""
-        if not word:
+        if not (word := word_of(cell)):
             return _MISSING
         for spelled in (word, without_zeros(word), word.rstrip("."), with_ascii_digits(word)):
             if spelled in self._words and spelled != "*":
                 return self._words[spelled]
             if spelled in self._missing:
                 return _MISSING
+        if "*" in self._words and word in PLACEHOLDERS:
+            self.placeholders[cell] = word
         return self._words.get("*", _MISFIT)

@@ -34,7 +34,7 @@ from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.subject_ids import ROUNDED, GroupCells
 from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING as NO_VALUE
-from fabric_fl.data.words import folded, without_zeros
+from fabric_fl.data.words import PLACEHOLDERS, folded, without_zeros
 
 MAX_TRACKED_MISFITS = 100_000
 """Up to this many invalid cells in a column, the numbers of all their rows are kept."""
@@ -59,6 +59,8 @@ class ColumnCandidate:
     unclear: list[int] = field(default_factory=list)  # Rows whose number depends on the decimal mark.
     rounded: RoundingLoss = field(default_factory=RoundingLoss)
     different: set[object] | None = None  # The distinct cells of a yes-no column.
+    watched: Mapping[object, str] = field(default_factory=dict)  # A category's `WordCells.placeholders`.
+    placeholders: set[str] = field(default_factory=set)  # The words of those that are in records, unlike a total's.
 
     @property
     def unfit(self) -> int:
@@ -70,6 +72,9 @@ class ColumnCandidate:
         self.parts.add(block.values)
         if self.different is not None:
             self.different.update(cells.words()[0] if isinstance(cells, TypedCells) else cells)
+        if self.watched:
+            distinct = set(cells.words()[0] if isinstance(cells, TypedCells) else cells)
+            self.placeholders.update(word for cell, word in self.watched.items() if cell in distinct)
         self.given += len(block.values) - (0 if block.absent is None else int(np.count_nonzero(block.absent)))
         if block.misfits is not None:
             places = np.flatnonzero(block.misfits)
@@ -122,7 +127,8 @@ class ColumnParser:
         self._unit = self.named or options.units.get(column.name)
         self._answers = options.answers_about(column.name)
         self._said = said = options.word_codes(column.name, column.answers)
-        words = missing_words(column, missing)
+        answered = (word for word, answer in self._answers.items() if word in PLACEHOLDERS and answer == "missing")
+        words = missing_words(column, (*missing, *answered))
         self.numbers: NumberCells | None = None
         self.formats: MixedFormats | None = None
         self._seen: list[FirstPass] = []
@@ -147,6 +153,8 @@ class ColumnParser:
         self.candidates = {reading: ColumnCandidate(new_buffer(folder)) for reading in READINGS[self.open]}
         if isinstance(column, YesNo):
             self.candidates[NOTHING].different = set()
+        elif isinstance(self._words, WordCells):
+            self.candidates[NOTHING].watched = self._words.placeholders
 
     def glance(self, columns: Columns) -> None:
         """Parse this column's cells in a few rows quickly, while they are in the CPU cache, for the next `read`."""
@@ -239,14 +247,18 @@ class ColumnParser:
     def questions(self, values: Integers | None) -> Iterator[Question | None]:
         """Yield questions to the table's owner about cells that can be parsed, but may have been misunderstood.
 
-        The questions concern swapped days and months, percentages, units, and codes such as 999 for a missing value. A
-        check that finds nothing may yield None, which the caller skips.
+        The questions concern swapped days and months, percentages, units, and codes such as 999 or NA for a missing
+        value. A check that finds nothing may yield None, which the caller skips.
 
         Args:
             values: All the column's values; None to skip checks of their distribution, as in records for prediction.
         """
         if self._dates is not None:
             yield from self._dates.order_questions()
+        if isinstance(self.column, Category):
+            for word in sorted(self.candidates[NOTHING].placeholders - self._answers.keys()):
+                text = f"{self.column.name}: no level is called “{word}”. Does it stand for a missing value?"
+                yield Question.of(f"{self.column.name}:{word}", text, assumed="other")
         if self.numbers is None or self.place is None or not isinstance(self.column, Number):
             return
         numbers, is_confirmed = self.numbers, UNIT in self._answers

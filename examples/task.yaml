@@ -9,7 +9,6 @@ min_updates: 3  # a model needs this many updates
 rounds: 5
 start: joined   # the task starts when all trainers have joined
 sending: sealed # an update takes one transaction instead of two
-patience_s: 30  # how long processes wait for each other before they vote to continue
 
 model:
   kind: keras

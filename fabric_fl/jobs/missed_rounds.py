@@ -171,9 +171,10 @@ class MissedRounds:
         )
         enough = math.ceil(_MARGIN * seconds)
         if enough <= task.patience_s:
+            deadline = f"had been waiting for `patience_s`, which is {task.patience_s}, or " * has_deadline(task)
             return (
-                f"{needed}, but began too late: the others had been waiting for `patience_s`, which is "
-                f"{task.patience_s}, or had found it silent. Keep the job running until the task has ended."
+                f"{needed}, but began too late: the others {deadline}had found it silent. Keep the job running until "
+                "the task has ended."
             )
         advice = f"Ask the creator for a task with `patience_s={enough}`"
         if has_deadline(task):

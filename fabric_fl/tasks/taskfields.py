@@ -144,7 +144,7 @@ FIELDS: Mapping[str, TaskField] = {
     "patience_s": TaskField(
         "a deadline: how many seconds validators wait for a member before they vote to continue without it",
         NO_DEADLINE,
-        otherwise=f"{NO_DEADLINE}, which means no deadline: validators wait two hours for a member at work",
+        otherwise="`none`: validators wait two hours for a member at work",
     ),
     "training": TaskField(
         "how each trainer trains in a round; `steps` in place of `epochs` gives all the same number of steps",

@@ -43,7 +43,7 @@ from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.running_statistics import with_statistics
-from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_RULE, RECOMMENDED_SCORING, with_defaults
+from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_DEADLINE, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
 from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
 from fabric_fl.tasks.warm_start import Fetch, earlier_model, exists, names_earlier_model
@@ -239,6 +239,11 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
         _convert_to_decimal_text(given.get(name), fields.get(name), decimals)
     given.get("training", {}).pop("steps", None)  # `_add_steps` reads it.
     notes = tuple(_convert_stop_rule_to_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
+    if "patience_s" in fields and (fields["patience_s"].is_text("none") or given["patience_s"] is False):
+        given["patience_s"] = NO_DEADLINE
+    elif given.get("patience_s") == NO_DEADLINE:
+        remark = f"{NO_DEADLINE} stands for no deadline: write `none`, or {NO_DEADLINE - 1} for five minutes"
+        notes += (fields["patience_s"].remark(remark),)
     if "start" in fields:
         given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
     if "sending" in fields and fields["sending"].string("sealed|in two steps", "sealed or in two steps") != "sealed":

@@ -27,7 +27,7 @@ from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.running_statistics import with_statistics
-from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, RECOMMENDED_SCORING, default_min_updates
+from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, NO_DEADLINE, RECOMMENDED_SCORING, default_min_updates
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
 from fl_chaincode.caller import Caller
@@ -120,6 +120,8 @@ def draft_from_form(
             spec[name] = _parse_whole_number(text) if name in _NUMBERS else text
         elif name in values:
             spec.pop(name, None)
+    if spec["patience_s"] in ("", "none"):
+        spec["patience_s"] = NO_DEADLINE
     spec.pop("masking", None)
     # A non-empty `groups` turns on secure aggregation. The number of groups is `parts`, or `groups` if `parts` is 1 or
     # empty.
@@ -179,6 +181,7 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         **_OPTIONS,
         **{name: str(item) for name, item in record["aggregation"].items()},
         "id": "",
+        "patience_s": "" if record["patience_s"] == NO_DEADLINE else str(record["patience_s"]),
         "guard": "" if task is None else _guard_choice(task),
         "server_learning_rate": record["server"]["learning_rate"],
         "scoring": record["scoring"]["rule"],
@@ -256,6 +259,8 @@ def to_zip(draft: TaskDraft) -> bytes:
     written["model"] = {"kind": model["kind"], "architecture": "model.json", "loss": model["loss"]}
     written["model"]["initial"] = "initial.safetensors"
     written.setdefault("start", "at once")
+    if written["patience_s"] == NO_DEADLINE:
+        del written["patience_s"]
     files = {}
     if "data" in written:
         files["data.json"] = written["data"].encode()

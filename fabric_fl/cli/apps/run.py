@@ -44,7 +44,7 @@ _SETTINGS: dict[str, Any] = {"metavar": "SETTINGS", "multiple": True}
 @click.option("--profile", type=click.Path(path_type=Path), help="With --task, your organisation's folder.")
 @click.option("--create", is_flag=True, help="Create the task, instead of waiting for it.")
 @click.option("--budget", type=click.IntRange(0), help="The new task's reward budget, in tokens.")
-@click.option("--fields", help='Further fields of the new task, such as "patience_s=600 bits=8".', **_SETTINGS)
+@click.option("--fields", help='Further fields of the new task, such as "bits=8 seed=1".', **_SETTINGS)
 @click.option("--accept-config", is_flag=True, help="Take the task's run config where it differs from the app's.")
 @with_accept(
     {

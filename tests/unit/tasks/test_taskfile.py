@@ -461,3 +461,11 @@ def test_analysis_replaces_the_merit_rule_by_standing(tmp_path):
     assert read_task_file(file).spec["scoring"]["rule"] == "merit"
     file.write_text(file.read_text() + "model: {kind: logistic}\n")
     assert read_task_file(file).spec["scoring"]["rule"] == "standing"  # which an analysis needs
+
+
+@pytest.mark.parametrize(("written", "stored", "notes"), [("none", 301, 0), ("301", 301, 1), ("600", 600, 0)])
+def test_none_is_no_deadline_and_the_number_that_stands_for_it_gets_a_warning(task_file, written, stored, notes):
+    draft = read_task_file(task_file(**{"patience_s: 30": f"patience_s: {written}"}))
+
+    assert draft.spec["patience_s"] == stored
+    assert sum("stands for no deadline" in note for note in draft.notes) == notes

@@ -22,7 +22,9 @@ from fabric_fl.learning import SavedModel, describe_mlp
 from fabric_fl.learning.models.defaults import describe_model_of
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.taskfields import has_deadline
 from fabric_fl.web.auth.roles import require_signing
+from fabric_fl.web.task_form import draft_from_form, form_of, to_zip
 from fl_chaincode import canonical
 from fl_chaincode.records import Task
 from fl_chaincode.training.spec_parser import specification
@@ -359,3 +361,15 @@ def test_creating_a_task_is_forbidden_without_the_sign_option(tmp_path):
         with pytest.raises(FabricFLError) as elsewhere:
             require_signing(pages.acting)
         assert elsewhere.value.message in html.unescape(refused.text)
+
+
+def test_the_deadline_is_empty_by_default_and_an_empty_one_is_none(pages):
+    form = form_of() | FORM | {"hidden": "0", "q": "2", "min_updates": ""}
+
+    def draft(**changes):
+        return draft_from_form(form | changes, FORM["trainers"], FORM["validators"], None)
+
+    assert 'name="patience_s" value=""' in pages.get("/tasks/new").text
+    assert not has_deadline(specification("task", canonical.encode(draft().spec).decode()))
+    assert b"patience_s" not in zipfile.ZipFile(io.BytesIO(to_zip(draft()))).read("sepsis/task.yaml")
+    assert form_of(draft(patience_s="600").spec)["patience_s"] == "600"

@@ -5,12 +5,20 @@ from __future__ import annotations
 import os
 import secrets
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import sync
+
+
+def _unwritable_error(path: Path, why: str) -> FabricFLError:
+    return FabricFLError(
+        f"cannot write {path}: {why}",
+        code="FL-OUTPUT-FILE",
+        remedy="Choose a folder that exists, is writable and has free space. Nothing was changed.",
+    )
 
 
 @contextmanager
@@ -33,15 +41,22 @@ def new_file(path: Path) -> Iterator[Path]:
         temporary.replace(target)
         sync(target.parent)  # Otherwise a power failure could undo the rename.
     except OSError as error:
-        raise _unwritable_error(path, error) from error
+        raise _unwritable_error(path, error.strerror or str(error)) from error
     finally:
         with suppress(OSError):  # The file was renamed, or the error is already being reported.
             temporary.unlink()
 
 
 @contextmanager
-def new_folder(path: Path) -> Iterator[Path]:
+def new_folder(
+    path: Path, *, mode: int = 0o777, error_of: Callable[[Path, str], FabricFLError] = _unwritable_error
+) -> Iterator[Path]:
     """Write a folder atomically, as `new_file` writes a file. An existing folder must be empty.
+
+    Args:
+        path: The folder to create.
+        mode: Its permissions, which the umask restricts.
+        error_of: Returns the error for the path and the reason why it cannot be written.
 
     Raises:
         FabricFLError: The folder cannot be written, or holds files. Nothing was changed.
@@ -52,24 +67,16 @@ def new_folder(path: Path) -> Iterator[Path]:
         raise FabricFLError(message, code="FL-EXPORT-EXISTS", remedy="Name a new folder, or delete this one.")
     temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")
     try:
-        temporary.mkdir()
+        temporary.mkdir(mode)
         yield temporary
         for written in (*temporary.rglob("*"), temporary):
             sync(written)
         temporary.replace(target)
         sync(target.parent)
     except OSError as error:
-        raise _unwritable_error(path, error) from error
+        raise error_of(path, error.strerror or str(error)) from error
     finally:
         shutil.rmtree(temporary, ignore_errors=True)
-
-
-def _unwritable_error(path: Path, error: OSError) -> FabricFLError:
-    return FabricFLError(
-        f"cannot write {path}: {error.strerror or error}",
-        code="FL-OUTPUT-FILE",
-        remedy="Choose a folder that exists, is writable and has free space. Nothing was changed.",
-    )
 
 
 def _reject_non_regular_file(target: Path) -> None:

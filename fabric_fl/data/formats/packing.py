@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import secrets
+import os
 import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from fabric_fl._output_files import new_folder
 from fabric_fl.data.arrayfile import ArrayWriter
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.options import ReadingOptions
@@ -21,7 +20,6 @@ from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.table import Table
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import sync
 
 
 def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions | None = None) -> Table:
@@ -45,7 +43,9 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
         raise TableError(f"{data} is a folder", code="FL-DATA-FILE", remedy="Name the table that is to be packed.")
     if not schema.features:
         raise TableError("a table needs at least two columns to be packed", remedy="Name the file itself.")
-    with _atomic_folder(folder) as staging:
+    if os.path.lexists(folder):
+        raise _unwritable_folder_error(folder, "it exists already")
+    with new_folder(folder, mode=0o700, error_of=_unwritable_folder_error) as staging:
         scratch = staging / "parts"
         scratch.mkdir()
         table = read_table(data, schema, options, scratch)
@@ -67,25 +67,6 @@ def pack_table(data: Any, schema: Schema, folder: Path, options: ReadingOptions 
         del table, target
         shutil.rmtree(scratch)
     return replace(open_table(folder, schema), notes=notes, doubts=doubts, questions=questions)
-
-
-@contextmanager
-def _atomic_folder(folder: Path) -> Iterator[Path]:
-    """Yield a temporary folder that is renamed to `folder` on success, and removed on failure."""
-    staging = folder.with_name(f".{secrets.token_hex(8)}-{folder.name}")
-    try:
-        if folder.exists():
-            raise _unwritable_folder_error(folder, "it exists already")
-        staging.mkdir(mode=0o700)
-        yield staging
-        for file in staging.iterdir():
-            sync(file)
-        staging.rename(folder)
-        sync(folder.parent)
-    except OSError as error:
-        raise _unwritable_folder_error(folder, error.strerror or str(error)) from error
-    finally:
-        shutil.rmtree(staging, ignore_errors=True)
 
 
 def _unwritable_folder_error(folder: Path, why: str) -> FabricFLError:

@@ -7,6 +7,7 @@ import shlex
 import subprocess
 import sys
 from collections.abc import Sequence
+from pathlib import Path
 
 
 def package_command(*packages: str) -> str:
@@ -25,7 +26,12 @@ def has_pip() -> bool:
 
 
 def package_argv(*packages: str) -> tuple[str, ...]:
-    """Return the argument list of the pip or uv command that installs packages into the current environment."""
+    """Return the argument list of the pip or uv command that installs packages into the current environment.
+
+    A path among `packages` must be absolute.
+    """
     if not has_pip():
-        return ("uv", "pip", "install", *packages, "--python", sys.executable)
+        # uv would apply the overrides of any pyproject.toml above its directory. `--no-config` would also drop the
+        # user's own settings, such as a package index.
+        return ("uv", "pip", "install", *packages, "--python", sys.executable, "--directory", Path(sys.prefix).anchor)
     return (sys.executable, "-m", "pip", "install", *packages)

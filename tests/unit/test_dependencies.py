@@ -5,8 +5,10 @@ tests/integration/test_packaging.py runs the real installers, and the lowest ver
 
 import ast
 import re
+import subprocess
 import sys
 import tomllib
+import zipfile
 from importlib import metadata
 from pathlib import Path
 
@@ -16,6 +18,7 @@ from click.testing import CliRunner
 from fabric_fl import extras
 from fabric_fl.extras import EXTRAS, LISTS, pip_calls, requirements
 from fabric_fl.extras import __main__ as command
+from hlf.osutil.pip_hint import package_argv
 
 ROOT = Path(__file__).parents[2]
 OURS = {"fabric_ccaas", "fabric_fl", "fl_chaincode", "fl_device", "hlf"}
@@ -197,3 +200,20 @@ def test_the_command_fails_if_an_installed_extra_cannot_be_imported(installed, m
     error, _ = run(monkeypatch, "polars")
 
     assert "ImportError: built for another processor\nInstall fabric-fl and these extras into a new" in error
+
+
+def test_uv_ignores_the_overrides_of_the_project_in_whose_folder_it_is_called(tmp_path, monkeypatch):
+    for version in "12":
+        with zipfile.ZipFile(tmp_path / f"part-{version}-py3-none-any.whl", "w") as wheel:
+            wheel.writestr(
+                f"part-{version}.dist-info/METADATA", f"Metadata-Version: 2.1\nName: part\nVersion: {version}"
+            )
+    (tmp_path / "pyproject.toml").write_text('[tool.uv]\noverride-dependencies = ["part<2"]\n')
+    monkeypatch.setattr("hlf.osutil.pip_hint.has_pip", lambda: False)
+    uv, *arguments = package_argv("part>=2", "--dry-run", "--no-index", "--find-links", str(tmp_path))
+
+    done = subprocess.run(
+        [Path(sys.executable).with_name(uv), *arguments], cwd=tmp_path, capture_output=True, check=True
+    )
+
+    assert b"+ part==2" in done.stderr

@@ -40,10 +40,10 @@ demo-plain: demo ## another name for `make demo`
 demo-masked: tff-platform $(STAMP) ## the same with masked updates (secure aggregation), and so without scores
 	@exec $(KEEP_BYTECODE) $(BIN)/python -m demo --masked
 
-check: lint ## lint, types and the tests that start no process, in three minutes (another Python: PYTHON=python3.13 VENV=.venv313)
-	@$(PYTEST) -p without_processes tests/contract tests/hlf tests/unit tests/released
+check: lint ## the part of `make test` that starts no process: lint, types and quick tests (another Python: PYTHON=python3.13 VENV=.venv313)
+	@$(PYTEST) -p without_processes -p parts --part=quick tests/contract tests/hlf tests/unit tests/released
 
-check-changed: lint ## the same, but only the tests of what has changed since main (SINCE=HEAD: since the last commit)
+check-changed: lint ## lint, types and the tests without processes of what has changed since main (SINCE=HEAD: since the last commit)
 	@$(KEEP_BYTECODE) $(BIN)/python tests/support/changed.py $(SINCE)
 
 test: $(STAMP) ## lint, types and the quick tests, in five minutes; reports what was skipped, and why

@@ -2,7 +2,7 @@
 
 A test belongs to a change if it imports a changed file, itself or through others; of files that are no Python, if it or
 what it imports names one. Commands are followed by their names, because they are loaded so. Trainers that are loaded by
-a task's kind are not: `make check` runs everything. Tests that look through whole folders always run.
+a task's kind are not: `make test-all` runs everything. Tests that look through whole folders always run.
 """
 
 from __future__ import annotations

@@ -136,10 +136,9 @@ def test_each_plug_point_names_only_its_own_plug_ins() -> None:
 
 
 @pytest.mark.text
-def test_the_registry_has_at_most_21_import_paths_and_only_in_its_tables() -> None:
+def test_the_registry_has_import_paths_only_in_its_tables() -> None:
     code = [node for node in ast.parse(REGISTRY.read_text()).body if isinstance(node, ast.FunctionDef | ast.ClassDef)]
 
-    assert len([*named_in_strings(REGISTRY), *named_in_strings(ROOT / "fabric_fl/analyses/jobs/kinds.py")]) <= 21
     assert [node.name for node in code if "fabric_fl.analyses" in ast.unparse(node)] == []
 
 

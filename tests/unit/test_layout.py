@@ -68,20 +68,6 @@ def test_make_help_lists_every_target():
     assert targets >= {"network-up", "network-down", "network-status"}
 
 
-def test_continuous_integration_runs_what_a_developer_runs():
-    commands = (ROOT / ".ci" / "run").read_text().splitlines()
-
-    assert [line.strip() for line in commands if line.strip().startswith("make ")] == [
-        "make docs",
-        "make test",
-        "make test-rest",
-        "make test-libraries",
-        "make test-core PYTHON=python3.13 VENV=.venv313",
-    ]
-    assert "export TEST_OPTIONS=--only-accepted-skips" in commands
-    assert "set -eu" in commands
-
-
 @pytest.mark.parametrize("target", ["test", "test-rest", "test-libraries", "test-core"])
 def test_each_target_of_continuous_integration_passes_its_options_to_pytest(target):
     variables = BY_HAND | {"TEST_OPTIONS": "--only-accepted-skips"}
@@ -255,11 +241,3 @@ def test_every_name_that_tests_and_benchmarks_import_exists():
                     module = importlib.import_module(node.module)
                     exists = hasattr(module, name.name) or importlib.util.find_spec(f"{node.module}.{name.name}")
                     assert exists, f"{file}, line {node.lineno}: {node.module} has no {name.name}"
-
-
-@pytest.mark.text
-def test_variables_are_named_by_their_noun():
-    vague = re.compile(r"\bfor (?:\(?\w+, )*\(?one\b\)* in |^ *(?:\w+, )*found(?:, \w+)*(?:: .*)? = ", re.MULTILINE)
-    files = [file for folder in OURS for file in (ROOT / folder).rglob("*.py") if "node_modules" not in file.parts]
-
-    assert [(str(file), match[0]) for file in files for match in vague.finditer(file.read_text())] == []

@@ -229,6 +229,8 @@ def run(
             return resources.enter_context(me), permission
 
         kind = _wait_for_model_kind(task, profile, wait=wait)  # None while only the counting task exists
+        if kind is not None and kind_of(kind).own_code and not without_data:
+            require_trainer(kind)  # It has none, and no data would help.
         # A linked analysis may have a helper without data.
         if own is None and devices is None and not without_data and kind not in CROSSED:
             raise click.UsageError(_SOURCES)

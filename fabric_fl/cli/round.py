@@ -24,6 +24,7 @@ from fabric_fl.ledger.display_names import joined, organisations
 if TYPE_CHECKING:
     from fabric_fl.coordinator import RoundProgress
     from fabric_fl.reporting.metric_rounding import Rounding
+    from fabric_fl.reporting.progress import ReleaseManager
 
 _COLUMNS = ("ROUND", "MODEL", "STATUS", "SELECTED", "SUBMITTED", "REVEALED", "QUORUM", "DIGEST", "METRICS")
 
@@ -72,11 +73,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
     from fabric_fl.reporting.metric_rounding import Rounding
     from fabric_fl.reporting.progress import watch_and_release
 
-    managers = []
-    if tensorboard is not None:
-        from fabric_fl.learning.tff.runtime import libraries
-
-        managers.append(libraries().tff.program.TensorBoardReleaseManager(tensorboard))
+    managers = [] if tensorboard is None else [_tensorboard_writer(tensorboard)]
     with open_session(profile) as session:
         lines, record, names = LiveLines(), session.ledger.task(task), set[str]()
         status_line = _short_status_line if lines.is_live else _full_status_line
@@ -88,6 +85,23 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
                 names.update(progress.values)
         if note := Rounding.read(session.ledger, record).note(names):
             click.echo(note, err=True)
+
+
+def _tensorboard_writer(folder: Path) -> ReleaseManager:
+    """Return TensorFlow Federated's writer of metrics for TensorBoard, or raise an error that says how to get it."""
+    from fabric_fl.extras import install_command, tff_platform_problem
+    from fabric_fl.learning.errors import LearningUnavailableError
+    from fabric_fl.learning.tff.runtime import libraries
+
+    try:
+        manager: ReleaseManager = libraries().tff.program.TensorBoardReleaseManager(folder)
+    except LearningUnavailableError as error:
+        way = "Run this command in such an environment" if tff_platform_problem() else f"Run `{install_command('tff')}`"
+        raise LearningUnavailableError(
+            f"--tensorboard needs TensorFlow Federated. {error.message}",
+            remedy=f"{way}, or write the metrics from your job's `on_round`; see `fabric-fl docs own-code`.",
+        ) from error
+    return manager
 
 
 def _round_table_row(progress: RoundProgress, rounding: Rounding) -> tuple[object, ...]:

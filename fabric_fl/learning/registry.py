@@ -144,7 +144,8 @@ _MISSING = {
 }
 _OWN_CODE = (
     "each organisation trains it with its own code",
-    "Take part from a program, with `me.train(task, data, model=…, fit=…)`: see `fabric-fl docs own-code`.",
+    "Take part from a program, with `me.train(task, data, model=…, fit=…)`: see `fabric-fl docs own-code`. Start a "
+    "Flower App with `fabric-fl run`.",
 )
 
 

@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from pathlib import Path
 
 from fabric_fl._text import listed
+from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.holdups import Problem
+from fabric_fl.ledger import FLLedger
 from fabric_fl.tasks.dp_calibration import DELTA
+from fabric_fl.tasks.resolve import member_ids
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Task
@@ -100,6 +105,30 @@ def load_assignments(file: Path) -> tuple[Assignment, ...]:
     return tuple(_assignment(entry, file.absolute().parent) for entry in fields["assignments"].sequence(minimum=0))
 
 
+def misnamed_creators(assignments: Sequence[Assignment], ledger: FLLedger) -> list[Problem]:
+    """Return a problem for each of the `creators` that is a member's registered name, and so matches no task.
+
+    The name is never resolved, because any member can take it. Nor does it make the file invalid, or a member could
+    stop an organisation's jobs by registering under the MSP ID of a former or future member.
+    """
+    if not any(entry.creators for entry in assignments):
+        return []
+    participants = ledger.participants()
+    ids = {participant.msp_id for participant in participants}
+    return [
+        (
+            f"{FILE}: entry {number} has {creator} among its `creators`, which is a name, and so matches no task",
+            f"Write the MSP ID, because any member can change its name. At present {owner.msp_id} has this name; "
+            "check that you mean that organisation.",
+        )
+        for number, entry in enumerate(assignments, 1)
+        for creator in entry.creators
+        if creator not in ids
+        for owner in participants
+        if folded(owner.name) == folded(creator) and creator not in member_ids(ledger)
+    ]
+
+
 def _assignment(entry: Field, folder: Path) -> Assignment:
     fields = entry.mapping((), ("tasks", "purpose", "creators", "privacy", "data", "holdout", "options", "program"))
 
@@ -116,7 +145,7 @@ def _assignment(entry: Field, folder: Path) -> Assignment:
     return Assignment(
         tasks=words("tasks", r"[a-z0-9*-]+", "a task's ID, with * for any text") or ("*",),
         purpose=fields["purpose"].word(r"[a-z0-9-]+", "a purpose") if "purpose" in fields else None,
-        creators=words("creators", r"[\w.-]+", "an MSP ID, such as Org1MSP"),
+        creators=words("creators", r"[\w.-]+", "an MSP ID such as Org1MSP, not a name, which any member can take"),
         privacy=_least_privacy(fields["privacy"]) if "privacy" in fields else None,
         options=(*(f"--{name}={value}" for name, value in sources.items()), *words("options", _WORD, "an option")),
         program=words("program", _WORD, "a word of a command"),

@@ -17,7 +17,7 @@ from fabric_fl.jobs.preconditions import is_named
 from fabric_fl.jobs.standing import status
 from fabric_fl.jobs.standing.agreement import Agreement, agreement_to
 from fabric_fl.jobs.standing.assigned_job import AssignedJob, Launch, command_of, stop_jobs
-from fabric_fl.jobs.standing.assignments import FILE, Assignment, AssignmentsError, load_assignments
+from fabric_fl.jobs.standing.assignments import FILE, Assignment, AssignmentsError, load_assignments, misnamed_creators
 from fabric_fl.jobs.standing.connection import certificate_of, is_renewed, open_ledger
 from fabric_fl.jobs.supervisor import TASK_ID, JobStore
 from fabric_fl.ledger import FLLedger
@@ -47,6 +47,7 @@ class StandingParticipant:
     Attributes:
         is_connected: Whether the last pass could read the ledger.
         file_error: Why the file of assignments is not valid; None if it is.
+        misnamed: The problems of entries that have a creator's name in place of its MSP ID.
         not_taken: Why it does not take part in running tasks that name the organisation, by their IDs.
         holdups: The problems of jobs that run, but cannot get on.
 
@@ -68,6 +69,7 @@ class StandingParticipant:
         self._passed_at = time.monotonic()
         self.is_connected = False
         self.file_error: AssignmentsError | None = None
+        self.misnamed: list[Problem] = []
         self.not_taken: dict[str, str] = {}
         self.holdups: list[Problem] = []
 
@@ -75,6 +77,11 @@ class StandingParticipant:
     def jobs(self) -> list[AssignedJob]:
         """The jobs that it keeps running."""
         return list(self._jobs.copy().values())
+
+    @property
+    def has_valid_assignments(self) -> bool:
+        """Whether the file of assignments needs no correction."""
+        return self.file_error is None and not self.misnamed
 
     @property
     def is_stuck(self) -> bool:
@@ -128,6 +135,7 @@ class StandingParticipant:
         # Exits are noted before the ledger is read, or a job that has just finished would seem to have left its task.
         self._look_locally()
         profile = ConnectionProfile.load(self._profile)
+        self._look_for_misnamed(ledger)
         not_taken, wanted = {}, {}
         running = self._running_tasks(ledger)
         for task in self._open_tasks(ledger, running, profile.msp_id):
@@ -166,6 +174,13 @@ class StandingParticipant:
         if read != self._assignments or self.file_error is not None:
             logger.info("Assignments in %s: %d.", self._file, len(read))
         self._assignments, self.file_error = read, None
+
+    def _look_for_misnamed(self, ledger: FLLedger) -> None:
+        problems = misnamed_creators(self._assignments or (), ledger)
+        for problem in problems:
+            if problem not in self.misnamed:
+                logger.warning("%s. %s", *problem)
+        self.misnamed = problems
 
     def _look_for_holdups(self, ledger: FLLedger, running: list[Task], msp_id: str) -> None:
         active = {name for name, job in self._jobs.items() if job.is_running}
@@ -220,6 +235,7 @@ class StandingParticipant:
 
     def _save_status(self) -> None:
         problems = [problem for job in self.jobs if (problem := job.problem) is not None] + self.holdups
+        problems += self.misnamed
         if self.file_error is not None:
             problems.append((self.file_error.message, self.file_error.remedy))
         now = status.Status(tuple(sorted(self._jobs)), tuple(problems))

@@ -116,8 +116,8 @@ class OwnTotals(NoData):
         filled = is_large & ~is_close
         if not self._may_reveal:
             self._require_filled_as_before(filled)
-        notices = [f"{len(read):,} of your {len(self._read):,} records take part in {self._task}. {choice.why}"]
-        notices = notices if choice.why else []
+        taken = f"{len(read):,} of your {len(self._read):,} records take part in {self._task}."
+        notices = [f"{taken} {choice.why_of_arrays}"] if choice.why_of_arrays else []
         for excluded, why in (
             (~is_large, f"it has fewer than {self._least} values there"),
             (is_close, "too few of its values there differ from those of an earlier task"),

@@ -158,22 +158,30 @@ class RecordChoice:
     @property
     def why(self) -> str:
         """Sentences that tell the organisation's staff why patients are excluded from an analysis; "" if none is."""
+        return self._explanation("patient", "analysis", "analyses", "other records")
+
+    @property
+    def why_of_arrays(self) -> str:
+        """As `why`, for records without a schema, which need not be about people."""
+        return self._explanation("record", "task", "tasks", "other values")
+
+    def _explanation(self, unit: str, task: str, tasks: str, change: str) -> str:
         least, sentences = in_words(self.least), []
         if self.waiting:
-            wait = "1 new patient waits" if self.waiting == 1 else f"{self.waiting} new patients wait"
+            wait = f"1 new {unit} waits" if self.waiting == 1 else f"{self.waiting} new {unit}s wait"
             sentences.append(f"{wait} until there are {least}, to protect them.")
         if self.left_out:
             why = []
             if self.gone:
-                who = f"{count_of(self.gone, 'patient')} of {self.study}"
-                why.append(f"{who} {'is' if self.gone == 1 else 'are'} not in this analysis")
+                who = f"{count_of(self.gone, unit)} of {self.study}"
+                why.append(f"{who} {'is' if self.gone == 1 else 'are'} not in this {task}")
             if self.corrected:
                 values = count_of(self.corrected, "value")
                 why.append(f"{values} {'was' if self.corrected == 1 else 'were'} corrected since {self.study}")
             others = f"{self.left_out} {'other is' if self.left_out == 1 else 'others are'} excluded"
             sentences.append(
-                f"{' and '.join(why) or f'A few patients of {self.study} have other records'}: {others}, so that both "
-                f"analyses differ in {least} patients."
+                f"{' and '.join(why) or f'A few {unit}s of {self.study} have {change}'}: {others}, so that both "
+                f"{tasks} differ in {least} {unit}s."
             )
         return " ".join(sentences)
 

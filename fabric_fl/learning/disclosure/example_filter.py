@@ -106,8 +106,9 @@ class ExampleFilter:
             patients.require_answers()
             patients.remember(self._studies.private)
             choice = self._studies.choose(name, read, self._least)
-            again, notice = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {choice.why}"
-            if choice.why and notice != self._last_notice:
+            why = choice.why_of_arrays if self._table is None else choice.why
+            again, notice = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {why}"
+            if why and notice != self._last_notice:
                 logger.warning("%s", notice)
                 self._last_notice = notice
         self._name, self._read = name, read.take(again)

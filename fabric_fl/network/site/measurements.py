@@ -95,7 +95,7 @@ class Measurements:
     def _samples(self) -> Iterator[Sample]:
         participant = self._participant
         yield Sample("fabric_fl_ledger_reachable", participant.is_connected)
-        yield Sample("fabric_fl_assignments_valid", participant.file_error is None)
+        yield Sample("fabric_fl_assignments_valid", participant.has_valid_assignments)
         yield Sample("fabric_fl_jobs_running", sum(job.is_running for job in participant.jobs))
         yield Sample("fabric_fl_tasks_not_taken", len(participant.not_taken))
         yield from (Sample(name, value) for name, value in self._checked.copy().items())

@@ -82,7 +82,7 @@ def _app(participant: StandingParticipant, measurements: Measurements, token: by
         # Only a stuck loop fails the probe. A restart cures no outage, and would lose the last valid assignments.
         checks = {
             "ledger": "ok" if participant.is_connected else "unreachable",
-            "assignments": "ok" if participant.file_error is None else "invalid",
+            "assignments": "ok" if participant.has_valid_assignments else "invalid",
             "jobs": _state_of_jobs(participant),
         }
         if participant.is_stuck:

@@ -3,14 +3,17 @@
 import json
 
 import click
+import numpy as np
 import pytest
 from click.testing import CliRunner
 from specifications import specification
 
+from fabric_fl import weights_of
 from fabric_fl.blobs import BlobStore
 from fabric_fl.cli import participant
 from fabric_fl.data import DataSpec
 from fabric_fl.learning import NumpyTrainer
+from fabric_fl.learning.tff import runtime
 from fabric_fl.participant import Participant
 
 
@@ -102,3 +105,24 @@ def test_a_run_reads_the_table_with_its_confirmed_match(call, clients, tmp_path,
     call("data", "match", table, "--task", "ill", "--column", "c1=age")
     assert "confirmed in `data match`" in call("participant", "run", "ill", "--data", table).stderr
     assert ages == list(range(20, 80))
+
+
+def test_a_task_of_own_code_asks_for_a_program_and_not_for_data(call, clients):
+    model, _ = weights_of([np.zeros(1)]).encoded()
+    clients["Org1MSP"].create_task(specification(id="own", model=model))
+
+    printed = call("participant", "run", "own").stderr
+
+    assert "each organisation trains it with its own code" in printed
+    assert "Name the data" not in printed
+
+
+def test_tensorboard_on_another_platform_says_what_it_needs(call, monkeypatch, tmp_path):
+    monkeypatch.setattr("fabric_fl.extras.platform.machine", lambda: "aarch64")
+    monkeypatch.setattr(runtime, "libraries", runtime.require_platform)
+
+    printed = call("round", "watch", "task-1", "--tensorboard", tmp_path / "logs").stderr
+
+    assert "--tensorboard needs TensorFlow Federated" in printed
+    assert "`on_round`" in printed
+    assert "flmodel" not in printed

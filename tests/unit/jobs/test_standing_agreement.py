@@ -12,6 +12,7 @@ from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.standing.agreement import Agreement, agreement_to
 from fabric_fl.jobs.standing.assigned_job import command_of
 from fabric_fl.jobs.standing.assignments import AssignmentsError, load_assignments
+from fabric_fl.jobs.standing.participant import StandingParticipant
 from fabric_fl.workspace.approval_text import ApprovalDigests
 from fabric_fl.workspace.approvals import ON_PAPER, Approvals
 from fabric_fl.workspace.folder import Workspace
@@ -147,3 +148,29 @@ def test_the_manuals_example_is_valid(tmp_path):
     page = (Path(__file__).parents[3] / "docs" / "participant.md").read_text()
     (tmp_path / "a.yaml").write_text(page.partition("```yaml\n")[2].partition("```")[0])
     assert [bool(entry.privacy) for entry in load_assignments(tmp_path / "a.yaml")] == [True, True, False]
+
+
+@pytest.mark.usefixtures("call")  # It writes the organisations' folders.
+def test_a_name_among_the_creators_is_reported_and_never_resolved(tmp_path, clients, caplog):
+    clients["Org1MSP"].register("North")
+    folder = tmp_path / "org2"
+    clients["Org1MSP"].create_task(specification())
+    participant = StandingParticipant(folder)
+
+    def reconcile():
+        with participant.running():
+            participant.reconcile(clients["Org2MSP"])
+
+    entries(folder, "{data: a.csv, creators: [north, Org9MSP], privacy: plain}")
+    reconcile()
+    reconcile()
+
+    (warning,) = (message for message in caplog.messages if "among its `creators`" in message)
+    assert "entry 1 has north" in warning
+    assert "At present Org1MSP has this name" in warning
+    assert (participant.has_valid_assignments, participant.jobs) == (False, [])
+
+    entries(folder, "{data: a.csv, creators: [Org3MSP, Org9MSP], privacy: plain}")
+    reconcile()
+
+    assert participant.has_valid_assignments

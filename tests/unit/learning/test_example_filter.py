@@ -46,9 +46,7 @@ def test_new_examples_are_excluded_until_there_are_ten(tmp_path, examples, caplo
     x, y = examples
     assert train(tmp_path, "monday", NumpyTrainer((x[:150], y[:150]))) == 150
     assert train(tmp_path, "tuesday", NumpyTrainer((x[:151], y[:151]))) == 150
-    assert caplog.messages == [
-        "150 of 151 records take part. 1 new patient waits until there are ten, to protect them."
-    ]
+    assert caplog.messages == ["150 of 151 records take part. 1 new record waits until there are ten, to protect them."]
     assert train(tmp_path, "friday", NumpyTrainer((x[:160], y[:160]))) == 160
 
 

@@ -149,7 +149,7 @@ def test_a_second_task_does_not_reveal_a_few_new_records_or_values(tmp_path, not
 
     assert counts(tmp_path, "first", frame[:100], notices) == [100, 100]
     assert counts(tmp_path, "three-more", frame[:103], notices) == [100, 100]
-    assert "3 new patients wait until there are ten" in notices[0]
+    assert "3 new records wait until there are ten" in notices[0]
     assert counts(tmp_path, "one-more-value", frame, notices) == [130, 0]
     assert "adds nothing to tiny: too few of its values there differ" in notices[1]
     assert counts(tmp_path, "first", frame, notices) == [100, 100]  # as after a restart with a new export

@@ -13,6 +13,7 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts
+from fabric_fl.web.queries.overview import Finding
 from fabric_fl.workspace.folder import Workspace
 from fl_chaincode.canonical import H
 from hlf.devnet.identity import Organization
@@ -58,3 +59,16 @@ def test_home_page_names_an_organisation_that_declined(tmp_path):
     scenario.call(ORG3, "tasks:Decline", "soon-data")
 
     assert "to join Lakeview Medical Centre does not take part." in home(scenario, tmp_path, ORG2)
+
+
+def test_each_trouble_is_a_paragraph(tmp_path):
+    findings = [Finding("jobs", f"the job of {ORG1} has ended, but {task} is still running") for task in ("a", "b")]
+    organisation = Organization.create("org", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(Consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path)) as pages:
+        pages.service.findings = tuple(findings)
+        page = pages.get("/", Cookie=pages.cookie(pages.log_in().token)).text
+
+    notice = page.partition("Something needs attention</a></p>")[2].partition("</div>")[0]
+    assert re.findall(r"<p>(.*?)</p>", notice) == [
+        f"Jobs: the job of {ORG1} has ended, but {task} is still running." for task in "ab"
+    ]

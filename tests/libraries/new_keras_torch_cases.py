@@ -1,5 +1,6 @@
 """The projects of `fabric-fl new` run as their README says."""
 
+import os
 import re
 import shlex
 import subprocess
@@ -39,7 +40,8 @@ def test_the_simulation_learns_and_pays(tmp_path, library):
     assert float(printed.split()[-1]) > 0.8
 
 
-@pytest.mark.parametrize("library", ["flower", "pytorch", pytest.param("keras", marks=pytest.mark.soak)])
+@pytest.mark.soak  # Keras has the same job as PyTorch, and takes a minute.
+@pytest.mark.parametrize("library", ["flower", "pytorch", *(["keras"] if os.environ.get("SOAK") else [])])
 def test_a_service_and_two_jobs_of_which_the_creator_starts_last_end_with_a_verified_model(tmp_path, library):
     _, registering, jobs, assignments, service = new_project(tmp_path, library)
     north, _, east, _, *afterwards = jobs.splitlines()

@@ -33,7 +33,7 @@ def test_each_template_fills_an_empty_folder_and_its_readme_begins_with_one_comm
 
 def test_the_templates_for_keras_and_pytorch_differ_only_in_the_model_and_its_format():
     keras, pytorch = templates()["keras"], templates()["pytorch"]
-    texts = {file.name: file.read_text().replace('.keras"', '.safetensors"') for file in keras.glob("*.py")}
+    texts = {file.name: file.read_text().replace('.npz"', '.safetensors"') for file in keras.glob("*.py")}
 
     differing = [name for name, text in texts.items() if text != (pytorch / name).read_text()]
 

@@ -69,6 +69,11 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     optimizer = fields.get("client_optimizer")
     if callable(optimizer):
         optimizer = fields["client_optimizer"] = optimizer()
+    if isinstance(model, Mapping) and not {"kind", "from"} & model.keys() and _has_arrays(model):
+        raise TaskFileError(
+            f"{_CALL}: the model is a dict of arrays, which does not say how they are trained",
+            remedy="Pass `fl.weights_of(model)`, and train with your own `fit`; see `fabric-fl docs own-code`.",
+        )
     if model is None or isinstance(model, Mapping):
         fields["model"] = model if "loss" not in fields else {**(model or {}), "loss": loss_name(fields.pop("loss"))}
     else:
@@ -108,6 +113,13 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     if compare is not None:
         compare(draft.spec)
     return replace(draft, notes=(*draft.notes, *notes))
+
+
+def _has_arrays(value: Any) -> bool:
+    """Return whether nested dicts and lists hold an array or tensor of any library."""
+    if isinstance(value, Mapping | list | tuple):
+        return any(map(_has_arrays, value.values() if isinstance(value, Mapping) else value))
+    return hasattr(value, "shape") and not isinstance(value, np.generic)
 
 
 def _require_known_argument(name: str) -> None:

@@ -286,3 +286,11 @@ def test_a_fit_that_takes_the_job_for_its_data_is_told_where_they_are(network, m
         north.train("misused", (X, Y), model=model, fit=lambda _model, data: misuse(data))
 
     assert "Your data are `job.data`." in caught.value.__notes__[0]
+
+
+@pytest.mark.parametrize("model", [{"w": np.zeros(2)}, {"layers": [{"w": np.zeros(2)}]}])
+def test_a_dict_of_arrays_is_pointed_to_weights_of(network, model):
+    with pytest.raises(FabricFLError, match="the model is a dict of arrays") as caught:
+        network["North"].create_task("forgotten", model)
+
+    assert "`fl.weights_of(model)`" in caught.value.remedy

@@ -10,6 +10,7 @@ COPY docs docs
 COPY examples examples
 COPY fabric_fl fabric_fl
 COPY hlf hlf
+COPY manual/site.yml manual/site.yml
 COPY deploy/wheel_files.py deploy/wheel_files.py
 COPY deploy/prometheus deploy/prometheus
 # Every library is the one of uv.lock, by its hash. EXTRAS="--extra s3" leaves TensorFlow out, which is most of the image.

@@ -32,8 +32,9 @@ def with_task_fields(method: Callable[..., Task]) -> _CreateTask: ...
 
 
 def manual(root: Path) -> dict[str, str]:
-    """Return the text of each page by its path in the wheel."""
-    return {f"fabric_fl/{page.relative_to(root)}": page.read_text("utf-8") for page in (root / "docs").rglob("*.md")}
+    """Return the text of each page, and of the file that orders them, by its path in the wheel."""
+    files = [*(root / "docs").glob("*.md"), root / "manual" / "site.yml"]
+    return {f"fabric_fl/docs/{file.name}": file.read_text("utf-8") for file in files}
 
 
 def templates(root: Path) -> dict[str, str]:

@@ -42,69 +42,78 @@ plugins:
             show_signature_annotations: true
             show_source: false
 
+# `fabric-fl docs` lists the pages in this order, too.
 nav:
-  - Federated learning:
+  - Tutorials:
       - First program: index.md
       - Installing: installing.md
       - tutorial-pytorch.md
-      - How a round works: rounds.md
+      - study.md
+  - Guides:
       - Train:
           - own-code.md
-          - study.md
-          - own-library.md
+          - Coming from Flower: flower.md
           - TensorFlow Federated: tff.md
           - models.md
-          - large-models.md
-          - own-kinds.md
-          - api.md
-          - Task files: tasks.md
+          - tasks.md
           - mistakes.md
           - guard.md
-          - Coming from Flower: flower.md
-      - Contributions and tokens:
-          - pay.md
-          - market.md
-      - Privacy:
-          - What leaves, and who can read it: privacy.md
-          - privacy-details.md
-      - Hyperledger Fabric:
-          - operations.md
+          - common-errors.md
+      - Run a network:
           - participant.md
-          - web-interface.md
-          - existing-channel.md
-          - companies.md
-          - test-network.md
-          - Docker: docker.md
-          - Kubernetes: kubernetes.md
-          - devnet.md
+          - operations.md
+          - Tokens: market.md
+          - approvals.md
       - Audit:
           - model-files.md
           - verification.md
-          - With Fabric's command line: audit.md
-  - Tables and analyses:
-      - data.md
-      - browser.md
-      - approvals.md
-      - statistics.md
+      - Tables and analyses:
+          - data.md
+          - browser.md
+          - statistics.md
+          - crossing.md
+          - Decision rules: decisions.md
+          - devices.md
+      - Extend:
+          - own-library.md
+          - own-kinds.md
+  - Explanations:
+      - How a round works: rounds.md
+      - pay.md
+      - What leaves, and who can read it: privacy.md
+      - privacy-details.md
+      - large-models.md
       - results.md
-      - crossing.md
-      - own-studies.md
-      - Decision rules: decisions.md
-      - devices.md
-  - Reference:
-      - Python: reference/python
-      - Commands: reference/commands
-      - reference/task-fields.md
-      - Contract: reference/contract.md
-      - Errors: reference/errors
-      - custom-trainers.md
-      - environment.md
-      - glossary.md
-  - Internals:
-      - protocol.md
-      - codec.md
-      - crossing-protocol.md
       - Measurements: measured.md
       - architecture.md
+  - Reference:
+      - Training:
+          - api.md
+          - own-code-rules.md
+          - flower-rules.md
+          - task-settings.md
+          - reference/task-fields.md
+          - custom-trainers.md
+          - own-studies.md
+      - Networks:
+          - profile.md
+          - companies.md
+          - existing-channel.md
+          - test-network.md
+          - web-interface.md
+          - Docker: docker.md
+          - Kubernetes: kubernetes.md
+          - devnet.md
+          - environment.md
+      - Protocol:
+          - protocol.md
+          - codec.md
+          - crossing-protocol.md
+          - Audit with Fabric's command line: audit.md
+          - Contract: reference/contract.md
+      - Python: reference/python
+      - Commands: reference/commands
+      - Errors: reference/errors
+      - glossary.md
       - files/CONTRIBUTING.md
       - files/CHANGELOG.md

@@ -313,7 +313,7 @@ class Bucket(Remote):
         if response.status == 403:
             return StoreWaitError(
                 f"{self} does not let this organisation write ({response})",
-                remedy="Give it the right to put objects there: `fabric-fl docs participant` has the smallest policy.",
+                remedy="Give it the right to put objects there: `fabric-fl docs profile` has the smallest policy.",
             )
         if response.is_upload_lost:
             return StoreWaitError(

@@ -217,5 +217,5 @@ def _require_same_settings(what: str, given: Mapping[str, Any], usual: Mapping[s
             code="FL-MODEL-OPTION",
             remedy="Leave out the weights of the classes, and pass them to `train` as `class_weight`."
             if differences == ["weight='given'"]
-            else "Use the settings that `fabric-fl docs tasks` lists.",
+            else "Use the settings that `fabric-fl docs task-settings` lists.",
         )

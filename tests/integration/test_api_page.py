@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 import pytest
-from pages import Page
+from pages import Page, Printed
 from tff_tasks import run_program
 
 from fabric_fl.learning.trainer import OptionalMethods
@@ -32,6 +32,7 @@ def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path)
     script = "".join(block.text for block in Page(page).blocks("python"))
     printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
 
+    assert Printed(printed, "").lacks(Page.read("tff.md").blocks()[0].shown) == []
     accuracies = [float(line.split()[2]) for line in printed.splitlines() if line[0].isdigit()]
     assert len(accuracies) == 3 + 2
     assert min(accuracies[2], accuracies[4]) > 0.8

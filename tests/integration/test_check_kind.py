@@ -174,7 +174,7 @@ def test_the_page_runs_as_printed(install, tmp_path):
     done = subprocess.run([sys.executable, "check.py"], cwd=tmp_path, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stderr
-    assert f"```\n{done.stdout}```" in PAGE
+    assert f"```text\n{done.stdout}```" in PAGE
 
 
 def test_a_plug_in_with_the_released_kind_passes(install):

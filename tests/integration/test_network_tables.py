@@ -288,7 +288,6 @@ def test_a_table_of_new_patients_gets_predictions_beside_it(folder, ended):
 
 def test_the_pages_program_runs_and_predicts(folder, ended):
     (folder / "patients.csv").write_text((folder / "patients-1.csv").read_text())
-    program = f"import fabric_fl as fl\n{PROGRAM}"
-    said = subprocess.run([sys.executable, "-c", program], cwd=folder, capture_output=True, text=True, check=False)
+    said = subprocess.run([sys.executable, "-c", PROGRAM], cwd=folder, capture_output=True, text=True, check=False)
     assert said.returncode == 0, said.stderr
     assert literal_eval(said.stdout)["yes"] < 0.5  # 5.5 mmol/l are 99 mg/dl

@@ -268,13 +268,6 @@ def test_the_example_with_a_flower_client_runs():
     assert accuracy_of_example("flower_client.py") > 0.9
 
 
-def test_the_readme_and_the_manual_show_lines_of_the_examples():
-    lines = {line.strip() for file in (ROOT / "examples").glob("*.py") for line in file.read_text().splitlines()}
-    for page in ("README.md", "docs/own-code.md"):
-        blocks = re.findall(r"^```python\n(.*?)^```$", (ROOT / page).read_text(), re.MULTILINE | re.DOTALL)
-        assert {line.strip() for block in blocks for line in block.splitlines()} - lines == set()
-
-
 @pytest.mark.parametrize("fields", [{"bits": 8}, {"bits": 16, "masking": {"groups": 1}}], ids=["8", "16"])
 def test_fewer_bits_make_no_variance_negative(network, fields):
     model, task, lowest = [np.zeros(60), np.full(200, 0.003)], f"variance-{fields['bits']}", []

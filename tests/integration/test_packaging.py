@@ -159,6 +159,7 @@ def test_the_wheels_hold_the_packages_their_licence_and_nothing_else(wheels):
 
 
 def test_an_installation_has_the_manual(base, tmp_path):
+    assert run(base / "fabric-fl", "docs", cwd=tmp_path).startswith("Tutorials:")
     printed = run(base / "fabric-fl", "docs", "glossary", cwd=tmp_path)
 
     assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()

@@ -16,9 +16,12 @@ from zlib import crc32
 
 import pytest
 from click.testing import CliRunner
-from printed_commands import in_messages, on_pages
+from guides import example_steps
+from pages import Page
+from printed_commands import in_block, in_messages, on_pages
 
 from fabric_fl.cli import main
+from fabric_fl.cli.docs import contents
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network.site import installation
 
@@ -46,6 +49,7 @@ NOT_RUN = {
     r"fabric-fl (participant (revoke|withdraw)|consortium leave)": "takes back what other commands need",
     r"fabric-fl approval (ask|paper|show)": "needs somebody who approves",
     r"fabric-fl task draft (TABLE|.* --profile hospital)": "begins with files that are here already",
+    r".*\b(ORDER|OFFER)\b|fabric-fl (orders place Org2MSP|market offer 40) ": "needs tokens, and both sides of a trade",
     r"fabric-fl enroll": "needs a secret of the organisation's authority",
     r"fl-device|.* --devices |.* --url URL": "needs devices",
     r".*\b(scans|take_part)\b": "needs PyTorch",
@@ -53,6 +57,13 @@ NOT_RUN = {
     r".*\b(ages|digits|machines|boosted|default|results|trees|calculator|shock)\b": "needs another kind of model",
 }
 """Commands that are not run here, by how they begin, with the reason."""
+
+GUIDES_EXAMPLES = {
+    (page, command)
+    for page in (f"{name}.md" for name in contents()["Guides"])
+    for step in example_steps(Page.read(page))
+    for command in in_block(step.text)
+}
 
 STANDS_FOR = {
     **dict.fromkeys(("cancer", "heart", "sugar", "task-1", "TASK", "OLD", "X"), "sick"),
@@ -185,7 +196,7 @@ def first(command):
 def test_commands_run_as_they_are_printed():
     shown = {}
     for where, command, whole in (*on_pages(), *((where, command, True) for where, command in in_messages())):
-        if whole and where.startswith("tutorial-"):
+        if whole and (where.startswith("tutorial-") or (where, command) in GUIDES_EXAMPLES):
             continue  # Its own test runs its blocks, with its own files and tasks.
         shown[command] = (where, whole or shown.get(command, ("", False))[1])
     failed, reasons, ran = [], {}, 0

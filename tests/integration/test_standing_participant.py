@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from pages import Page
 from standing import assign, create, get, health, metrics, write_data
 from waiting import wait_for
 
@@ -27,8 +28,6 @@ pytestmark = pytest.mark.timeout(400)
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 RULE = "creators: [Org1MSP], privacy: plain"
 ALL = ["Org1MSP", "Org2MSP", "Org3MSP"]
-PAGE = (Path(__file__).parents[2] / "docs" / "participant.md").read_text()
-PROGRAM = PAGE.partition("```python\n")[2].partition("```")[0]
 WITHOUT_THE_WEB_EXTRA = (
     "import sys; sys.modules.update(dict.fromkeys(['fastapi', 'itsdangerous', 'prometheus_client', 'fabric_fl.web'])); "
     "from fabric_fl.cli import main; main()"
@@ -101,9 +100,7 @@ def test_data_a_program_and_a_validator_take_part_in_a_task_that_nobody_starts(s
     create(first.profile, "auto", trainers=ALL[:2], validators=ALL, q=3)
     first.says("auto is not taken: nothing is assigned to it.")
     (second.profile / "train.py").write_text(
-        PROGRAM.replace("load_my_data()", "(x, y)").replace(
-            "import fabric_fl\n", "import fabric_fl, numpy\nx, y = numpy.load('data.npz').values()\n"
-        )
+        Page.read("participant.md").files["train.py"].replace("digits.npz", "data.npz")
     )
 
     assign(first.profile, f"{{tasks: [auto], data: data.npz, holdout: 0.2, {RULE}}}")

@@ -143,8 +143,7 @@ def test_the_example_prints_what_the_manual_shows(capsys):
 
     runpy.run_path(str(script))
 
-    last_lines = "".join(script.read_text().splitlines(keepends=True)[-3:])
-    assert f"```python\n{last_lines}```\n\n```text\n{capsys.readouterr().out}```" in page
+    assert f"{script.read_text()}```\n\n```text\n{capsys.readouterr().out}```" in page
 
 
 def test_the_digest_of_objects_follows_their_source(tmp_path):

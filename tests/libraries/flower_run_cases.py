@@ -268,11 +268,10 @@ def test_two_losses_give_no_scores_until_one_is_named(tmp_path, caplog):
     assert scored.history[0]["loss"] > 1  # The other one is a proportion.
 
 
-@pytest.mark.parametrize(("page", "rounds"), [("README.md", 5), ("docs/flower.md", 3)])
-def test_the_example_runs_as_the_manual_prints_it_and_stdout_has_only_the_result(page, rounds):
-    printed = re.search(r"^fabric-fl (run examples/.*)", (ROOT / page).read_text(), re.MULTILINE)[1]
-    Path("examples").symlink_to(ROOT / "examples")
-    command = [sys.executable, "-m", "fabric_fl.cli", *shlex.split(printed), "--format", "json"]
+def test_the_example_runs_as_the_manual_prints_it_and_stdout_has_only_the_result():
+    printed = re.search(r"^fabric-fl (run app .*)", (ROOT / "docs/flower.md").read_text(), re.MULTILINE)[1]
+    Path("app").symlink_to(ROOT / "examples/flower_app")
+    command, rounds = [sys.executable, "-m", "fabric_fl.cli", *shlex.split(printed), "--format", "json"], 3
 
     ran = subprocess.run(command, capture_output=True, text=True, check=False)
 

@@ -13,7 +13,7 @@ from fl_chaincode.errors import HELP
 ROOT = Path(__file__).parents[2]
 PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").glob("*.md"))]
 SOURCES = ("fabric_fl", "chaincode/fl_chaincode", "device/fl_device")
-_BLOCK = re.compile(r"^( *)```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+_BLOCK = re.compile(r"^( *)```(\w*)[^\n]*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _OURS = re.compile(r"`((?:[A-Z_]+=\S+ |cd \S+ && )*fabric-fl [^`…]*)`")
 _PROGRAMS = "fabric-fl|fl-device|make|pip|python3?(?:\\.11)?|docker|helm|kubectl|peer|sudo"
 _TYPED = re.compile(rf"(?:\$ |[A-Z_]+=\S+ )*(?:{_PROGRAMS}) ")
@@ -28,11 +28,16 @@ def on_pages() -> Iterator[tuple[str, str, bool]]:
         text = page.read_text()
         for _, language, block in _BLOCK.findall(text):
             if language in ("", "sh"):
-                for line in re.sub(r"\\\n *", "", block).splitlines():
-                    for command in _typed(line):
-                        yield page.name, command, True
+                for command in in_block(block):
+                    yield page.name, command, True
         for command in _OURS.findall(_BLOCK.sub("", text)):
             yield page.name, command, False
+
+
+def in_block(block: str) -> Iterator[str]:
+    """Yield the commands of a block."""
+    for line in re.sub(r"\\\n *", "", block).splitlines():
+        yield from _typed(line)
 
 
 def _typed(line: str) -> Iterator[str]:
@@ -43,6 +48,7 @@ def _typed(line: str) -> Iterator[str]:
         name, first, line = loop[1], loop[2].split()[0], loop[3]
         line = line.replace(f"${name}", first)
     line = re.sub(r"( &| \|\| true)$", "", line)
+    line = re.sub(r" 2?> \S+$", "", line)
     if _TYPED.match(line):
         yield line.removeprefix("$ ")
 

@@ -43,15 +43,21 @@ def stated_defaults():
     return [
         ("../README", f"by default {dishonest[0]} of three, or {dishonest[1]} of {validators}"),
         ("rounds", f"has `patience_s: {few['patience_s']}` on the ledger"),
-        ("tasks", f"norm is at most {rule['norm']} by default"),
-        ("tasks", f"`heaviest: {rule['heaviest']}` limits"),
-        ("tasks", f"withstands, by default {task_of(3, aggregation={'rule': 'krum'})['aggregation']['byzantine']};"),
-        ("tasks", f"learning rate of {task_of(3, training={'optimizer': 'adam'})['training']['learning_rate']} "),
-        ("tasks", f"`momentum` is {task_of(3, server={'step': 'fedavgm'})['server']['momentum']},"),
-        ("tasks", "server: " + json.dumps(server).replace('"', "")),
-        ("tasks", f"`momentum` ({OPTIMIZERS['sgdm']['momentum']})"),
-        ("tasks", "`beta_1` ({beta_1}), `beta_2` ({beta_2})".format(**OPTIMIZERS["adam"])),
-        ("tasks", f"`weight_decay` ({OPTIMIZERS['adamw']['weight_decay']})"),
+        ("task-settings", f"norm is at most {rule['norm']} by default"),
+        ("task-settings", f"`heaviest: {rule['heaviest']}` limits"),
+        (
+            "task-settings",
+            f"withstands, by default {task_of(3, aggregation={'rule': 'krum'})['aggregation']['byzantine']};",
+        ),
+        (
+            "task-settings",
+            f"learning rate of {task_of(3, training={'optimizer': 'adam'})['training']['learning_rate']} ",
+        ),
+        ("task-settings", f"`momentum` is {task_of(3, server={'step': 'fedavgm'})['server']['momentum']},"),
+        ("task-settings", "server: " + json.dumps(server).replace('"', "")),
+        ("task-settings", f"`momentum` ({OPTIMIZERS['sgdm']['momentum']})"),
+        ("task-settings", "`beta_1` ({beta_1}), `beta_2` ({beta_2})".format(**OPTIMIZERS["adam"])),
+        ("task-settings", f"`weight_decay` ({OPTIMIZERS['adamw']['weight_decay']})"),
         ("verification", f"a length of at most {rule['norm']} (`norm`)"),
         ("verification", f"at most {WORDS[rule['heaviest']]} times the median"),
         ("pay", f"At most {WORDS[many['k']]} trainers are selected"),
@@ -78,15 +84,20 @@ def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
 
     assert rule_of(describe_mlp([4, 1]))["rule"] == "norm-bound"
     assert own["rule"] == "none"
-    assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` has no fixed bound" in text_of("docs/tasks.md")
+    assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` has no fixed bound" in text_of(
+        "docs/task-settings.md"
+    )
     assert "with your own model, with noise or in an analysis, a liar can set every number" in text_of("README.md")
 
 
-def test_every_page_is_in_the_navigation_and_in_the_readme():
+def test_every_page_is_in_the_navigation_and_at_most_two_links_from_the_readme():
     navigation = json.dumps(yaml.safe_load((ROOT / "manual/site.yml").read_text())["nav"])
     pages = [page.name for page in (ROOT / "docs").glob("*.md")]
+    readme = (ROOT / "README.md").read_text()
+    first = [path for path in links.linked("README.md", readme) if re.fullmatch(r"docs/.*\.md", path)]
+    reached = {*first, *(target for path in first for target in links.linked(path, (ROOT / path).read_text()))}
 
-    assert [name for name in pages if f'"{name}"' not in navigation or f"docs/{name}" not in text_of("README.md")] == []
+    assert [name for name in pages if f'"{name}"' not in navigation or f"docs/{name}" not in reached] == []
 
 
 def test_no_link_to_a_page_is_labelled_with_its_file_name():

@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from fabric_fl.audit.roots import read_roots
 from fabric_fl.cli import main
+from fabric_fl.cli.docs import pages
 from fabric_fl.cli.support.error_codes import Case, explanations
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import DataError
@@ -100,3 +101,12 @@ def test_a_page_of_the_manual_is_printed(typed):
 def test_the_pages_are_listed_and_a_misspelt_one_gets_a_suggestion():
     assert json.loads(CliRunner().invoke(main, ["docs", "--json"]).stdout)["glossary"] == "Glossary"
     assert "Did you mean glossary?" in CliRunner().invoke(main, ["docs", "glosary"]).stderr
+
+
+def test_the_list_has_each_page_once_below_its_part_of_the_manual():
+    parts = [part.splitlines() for part in CliRunner().invoke(main, ["docs"]).stdout.split("\n\n")]
+    names = {heading: [line.split()[0] for line in lines] for heading, *lines in parts}
+
+    assert list(names) == ["Tutorials:", "Guides:", "Explanations:", "Reference:"]
+    assert names["Guides:"][:2] == ["own-code", "flower"]
+    assert sorted(name for part in names.values() for name in part) == sorted(pages())

@@ -168,7 +168,9 @@ def test_the_figures_of_pay_md_are_those_of_the_comparison():
 
 
 @pytest.mark.text
-@pytest.mark.parametrize(("part", "page"), [("sites", "pay.md"), ("lengthening", "pay.md"), ("rules", "tasks.md")])
+@pytest.mark.parametrize(
+    ("part", "page"), [("sites", "pay.md"), ("lengthening", "pay.md"), ("rules", "task-settings.md")]
+)
 def test_the_manual_has_rows_of_the_benchmarks_table(part, page):
     generated = tables.PAGE.read_text().partition(f"<!-- {part} -->")[2].partition(f"<!-- /{part} -->")[0]
     heading, *rows = re.findall(r"^\|.*\n", generated, re.MULTILINE)

@@ -19,7 +19,7 @@ from fabric_fl.tasks.taskfields import FIELDS, TaskField, with_defaults
 from fl_chaincode.canonical import encode
 from fl_chaincode.training.spec_parser import specification
 
-PAGE = Path(__file__).parents[3] / "docs" / "tasks.md"
+PAGE = Path(__file__).parents[3] / "docs" / "task-settings.md"
 TASK = """\
 schema: 1
 id: t1
@@ -186,9 +186,18 @@ def test_unknown_metric_is_rejected_with_the_list_of_known_ones(task_file):
         read_task_file(task_file("metrics: [auc, rmse]"))
 
 
-def test_examples_in_the_tasks_page_are_accepted(task_file):
-    """The first example is a whole file; the others are lines of one."""
-    _, *parts = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
+@pytest.mark.parametrize(
+    "lines", re.findall(r"^```yaml\n(.*?)^```$", PAGE.with_name("tasks.md").read_text(), re.MULTILINE | re.DOTALL)
+)
+def test_the_lines_that_the_guide_adds_to_a_task_file_are_accepted(task_file, lines):
+    named = {line.partition(":")[0] for line in lines.splitlines()} | {"min_updates", "k"}
+    replaced = {line: "" for line in TASK.splitlines(keepends=True) if line.partition(":")[0] in named}
+
+    specification("task", encode(read_task_file(task_file(*lines.splitlines(), **replaced, **THREE)).spec).decode())
+
+
+def test_examples_in_the_page_of_settings_are_accepted(task_file):
+    parts = re.findall(r"^```yaml\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
     lines = [line for part in parts for line in part.splitlines()]
     draft = read_task_file(task_file(*lines, **{OLD_SERVER: "", "min_updates: 1\n": "", "k: 1\n": "", **THREE}))
     made = specification("task", encode(draft.spec).decode())

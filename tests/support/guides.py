@@ -1,0 +1,28 @@
+"""Follow the example with which a guide of the manual begins. It ends with the last output that the page shows."""
+
+from __future__ import annotations
+
+from contextlib import nullcontext
+from pathlib import Path
+
+from pages import Block, Page, Printed, Shell, own_network
+
+
+def example_steps(page: Page) -> list[Block]:
+    """Return the blocks of commands that belong to a guide's example."""
+    steps = page.steps
+    while steps and not steps[-1].shown:
+        steps.pop()
+    return steps
+
+
+def follow_example(page: Page, folder: Path, by_chance: str = "") -> dict[str, Printed]:
+    """Run a guide's example, require the output that it shows, and return what each step has printed."""
+    steps = example_steps(page)
+    assert steps, "the guide shows no commands with their output"
+    page.save_files(folder)
+    has_network = any("fabric-fl network up" in step.text for step in steps)
+    with own_network(folder) if has_network else nullcontext(), Shell(folder) as shell:
+        printed = shell.follow(steps, by_chance)
+        shell.run("kill $(jobs -p) || true; wait")  # `participant serve` then ends its jobs, too.
+    return printed

@@ -44,6 +44,8 @@ def libraries() -> Libraries:
         LearningUnavailableError: The two libraries do not run on this platform, or are not installed.
     """
     tf = tensorflow()
+    if _FEDERATED in sys.modules:  # The program has imported it first, so `_importing_tff_package` does not run.
+        atexit.register(_release_executor, sys.modules[_FEDERATED])
     try:
         with importing():
             postpone(

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from fabric_programs import needs_fabric
+from pages import ROOT, Page, Shell
 from task_processes import finish, running_network
 from waiting import wait_for
 
@@ -21,11 +22,8 @@ from fabric_fl.network.engine import find_program
 
 pytestmark = needs_fabric
 
-PAGE = Path(__file__).parents[2] / "docs" / "audit.md"
-BLOCK = re.compile(r"^```sh\n(.*?)^```\n(?:```text\n(.*?)^```\n)?", re.MULTILINE | re.DOTALL)
-AUDITOR = "--out auditor/msp"
-BLOCKS = [block for block in BLOCK.findall(PAGE.read_text()) if AUDITOR not in block[0]]
-MARK = "=== end of block ==="
+STEPS = Page.read("audit.md").steps
+(ENROLMENT,) = [step for step in STEPS if "--out auditor/msp" in step.text]
 
 
 @pytest.fixture(params=["devnet", "fabric"], scope="module")
@@ -41,16 +39,10 @@ def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         finish([network.start(index, "task-1") for index in range(3)])
         # the newest block holds one transaction: two organisations may have settled the last round in one block
         network.ledgers["Org1MSP"].register("Hospital 1")
-        enrol_auditor(tmp_path)
-        (tmp_path / "examples").symlink_to(PAGE.parents[1] / "examples")
+        with Shell(tmp_path) as administrator:
+            administrator.run(ENROLMENT.text)
+        (tmp_path / "examples").symlink_to(ROOT / "examples")
         yield tmp_path
-
-
-def enrol_auditor(folder: Path) -> None:
-    """Do what the page has an organisation's administrator do."""
-    (script,) = [commands for commands, _ in BLOCK.findall(PAGE.read_text()) if AUDITOR in commands]
-    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
-    subprocess.run(["sh", "-euc", script], cwd=folder, env={**os.environ, "PATH": path}, check=True, timeout=120)
 
 
 def pattern(printed: str) -> re.Pattern[str]:
@@ -59,25 +51,15 @@ def pattern(printed: str) -> re.Pattern[str]:
 
 
 def test_every_command_of_the_audit_page_prints_what_the_page_says(folder: Path) -> None:
-    script = "set -u\n" + "".join(f"{commands}\necho '{MARK}'\n" for commands, _ in BLOCKS)
+    steps = [step for step in STEPS if step != ENROLMENT]
+    assert len(steps) >= 8
 
-    done = subprocess.run(
-        ["bash", "-c", script],
-        cwd=folder,
-        env={"PATH": "/usr/bin:/bin", "HOME": str(folder)},  # `env` adds Fabric's programs
-        capture_output=True,
-        text=True,
-        timeout=120,
-        check=False,
-    )
-
-    assert len(BLOCKS) >= 8
-    outputs = done.stdout.split(f"{MARK}\n")[:-1]
-    assert len(outputs) == len(BLOCKS), done.stderr
-    for (commands, expected), output in zip(BLOCKS, outputs, strict=True):
-        # peer ends what it prints with an empty line in some versions
-        said = "\n".join(line for line in output.splitlines() if line.strip())
-        assert pattern(expected).fullmatch(said), f"{commands}\nprinted\n{output}\nand to stderr\n{done.stderr}"
+    with Shell(folder, {"PATH": "/usr/bin:/bin", "HOME": str(folder)}) as auditor:  # `env` adds Fabric's programs.
+        for step in steps:
+            printed = auditor.run(step.text)
+            # peer ends what it prints with an empty line in some versions
+            said = "\n".join(line for line in printed.out.splitlines() if line.strip())
+            assert pattern(step.shown).fullmatch(said), f"{step.text}\nprinted\n{printed}"
 
 
 def test_without_the_stock_cli_fabric_fl_audit_prints_the_same_records(folder: Path) -> None:

@@ -47,7 +47,9 @@ nav:
   - Tutorials:
       - First program: index.md
       - Installing: installing.md
-      - tutorial-pytorch.md
+      - Keras on Hyperledger Fabric: tutorial-keras.md
+      - Your own PyTorch model: tutorial-pytorch.md
+      - Three companies: tutorial-companies.md
       - study.md
   - Guides:
       - Train:

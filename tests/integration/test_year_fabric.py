@@ -22,14 +22,13 @@ from pathlib import Path
 import pytest
 from companies import FOUNDERS, OWN, Companies, Company, lists_of
 from fabric_programs import needs_fabric
-from guard import VARIABLE
 from hosts import Host, hosts, missing_for_hosts
 from images import SDK, scratch_folder
 from machines import machines, why_not
 from manifests import pod_templates, rendered
 from operators_page import blocks
 from pod_stand_in import PodInImage, secret_of
-from standing import assign, creating, write_data
+from standing import assign, creating, write_data, write_systemd_stand_ins
 from waiting import wait_for
 
 import fl_chaincode
@@ -49,16 +48,6 @@ EVERYBODY = (*FOUNDERS, NEWCOMER, GUEST)
 POD = "pod"
 HAS_HOSTS = not missing_for_hosts()
 MASKED = {"masking": {"groups": 1}}
-STAND_INS = {
-    "install": 'cp "$3" "$HOME/unit"',
-    "systemctl": f"""[ "$1" != show ] || printf 'ActiveState=active\\nMainPID=%s\\n' "$(cat "$HOME/pid")"
-[ "$1" = restart ] || exit 0
-cd "$(sed -n 's/^WorkingDirectory=//p' "$HOME/unit")"
-eval "set -- $(sed -n 's/^ExecStart=//p' "$HOME/unit")"
-env -i PATH=/usr/bin:/bin TMPDIR="${{TMPDIR:-/tmp}}" PYTHONPATH="$PYTHONPATH" {VARIABLE}="${VARIABLE}" "$@" \\
-    >> "$HOME/journal" 2>&1 < /dev/null &
-echo $! > "$HOME/pid\"""",
-}
 
 
 @pytest.fixture(scope="module")
@@ -76,9 +65,7 @@ def places(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
 @pytest.fixture(scope="module")
 def sites(places: dict, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Companies]:
     programs = tmp_path_factory.mktemp("bin")
-    for name, script in STAND_INS.items():
-        (programs / name).write_text(f"#!/bin/sh\n{script}\n")
-        (programs / name).chmod(0o755)
+    write_systemd_stand_ins(programs)
     made = Companies({name: Company(name, places[name]) for name in EVERYBODY})
     with ExitStack() as stack:
         for site in made.values():

@@ -23,6 +23,8 @@ from waiting import wait_for
 from fabric_fl import network
 
 ROOT = Path(__file__).parents[2]
+WHO_HAS_SIGNED = r"(?<=^Attested by: ).*|(?<=^Signed by the peers of: ).*(?=, of )"
+"""What `models verify` prints by chance, because a majority is enough."""
 _PART = re.compile(
     r'^#+ (?P<heading>[^\n]*)$|^```(?P<language>\w*)(?: title="(?P<title>[^"]*)")?\n(?P<text>.*?)^```$'
     r"(?:\n+```text\n(?P<shown>.*?)^```$)?",
@@ -226,9 +228,11 @@ def output_of(command: str, printed: Mapping[str, Printed]) -> Printed:
 
 
 @contextmanager
-def own_network(folder: Path) -> Iterator[None]:
-    """Let a page's `network up` start the usual three organisations on free ports, and stop them afterwards."""
+def own_network(folder: Path, names: Sequence[str] = ()) -> Iterator[None]:
+    """Let a page's `network up` start org1 to org3, or three other names, on free ports. Stop them afterwards."""
     consortium = (ROOT / "network" / "consortium.yaml").read_text()
+    for number, name in enumerate(names, 1):
+        consortium = consortium.replace(f"org{number}", name.lower()).replace(f"Org{number}", name)
     (folder / "network").mkdir()
     (folder / "network" / "consortium.yaml").write_text(re.sub(r"localhost:\d+", "localhost:0", consortium))
     try:

@@ -27,6 +27,17 @@ COMMAND = Path(sys.executable).with_name("fabric-fl")
 SERVICE = [sys.executable, "-m", "fabric_fl.network.systemd"]
 ENTRY = "{data: data.npz, creators: [Org1MSP], privacy: plain}"
 _FIELDS = {"rounds": 2, "budget": 0, "patience_s": 600}
+_STAND_INS = {
+    "sudo": '[ "$1" != -n ] || shift; exec "$@"',
+    "install": 'cp "$3" "$HOME/unit"',
+    "systemctl": f"""[ "$1" != show ] || printf 'ActiveState=active\\nMainPID=%s\\n' "$(cat "$HOME/pid")"
+[ "$1" = restart ] || exit 0
+cd "$(sed -n 's/^WorkingDirectory=//p' "$HOME/unit")"
+eval "set -- $(sed -n 's/^ExecStart=//p' "$HOME/unit")"
+env -i PATH=/usr/bin:/bin TMPDIR="${{TMPDIR:-/tmp}}" PYTHONPATH="$PYTHONPATH" {VARIABLE}="${VARIABLE}" "$@" \\
+    >> "$HOME/journal" 2>&1 < /dev/null &
+echo $! > "$HOME/pid\"""",
+}
 
 
 def write_data(file: Path, seed: int = 1) -> None:
@@ -116,6 +127,13 @@ def booted(home, before=()):
         finally:
             service.terminate()
     assert orphans.find(home) == []
+
+
+def write_systemd_stand_ins(folder):
+    """Write the programs that `network service --install` calls. They keep the unit in HOME, and run its command."""
+    for name, script in _STAND_INS.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
 
 
 def pids(home):

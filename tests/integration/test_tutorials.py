@@ -1,0 +1,79 @@
+"""The tutorials that use Hyperledger Fabric run as they are printed. tests/libraries has the others, and mypy."""
+
+import json
+import re
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import companies_tutorial
+import pytest
+from fabric_programs import needs_fabric, skip_without_fabric
+from machines import machines, why_not
+from pages import ROOT, WHO_HAS_SIGNED, Page, Shell, activated, output_of, own_network
+from standing import write_systemd_stand_ins
+
+BY_CHANCE = rf'{WHO_HAS_SIGNED}|(?<=^\[)"Org.*(?=]$)|(?<=accuracy is )\d'
+WITH_PYTORCH = ROOT / ".venv-libraries" / "bin" / "python"
+
+
+@pytest.mark.tff
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("engine", ["devnet", pytest.param("fabric", marks=needs_fabric)])
+def test_the_keras_tutorial_trains_pays_and_reports_the_mistake(tmp_path, engine):
+    """Its folder stands for the clone. make must not install anything into the environment of the tests."""
+    page = Page.read("tutorial-keras.md").replacing(
+        {"make network": "make --old-file=.venv/.synced network", "ENGINE=fabric": f"ENGINE={engine}"}
+    )
+    steps = [step for step in page.steps if engine == "fabric" or "`peer`" not in step.heading]
+    page.save_files(tmp_path)
+    (tmp_path / "Makefile").symlink_to(ROOT / "Makefile")
+    (tmp_path / ".venv").symlink_to(Path(sys.prefix))
+
+    with own_network(tmp_path), Shell(tmp_path) as shell:
+        printed = shell.follow(steps, BY_CHANCE)
+
+    ((digest, right),) = set(re.findall(r"npz: (\w+), (\d+)% right", output_of("job.py digits", printed).out))
+    assert int(right) > 80
+    assert f"{digest}  {digest}  identical" in output_of("fabric-fl audit", printed).out
+    assert f"Digest: {digest}" in output_of("models verify", printed).out
+    fair, after_mistake = (payments(output_of(f"fabric-fl scores {task}", printed)) for task in ("digits", "more"))
+    assert 200 < min(fair) <= max(fair) < 400
+    assert 0 < sum(after_mistake) <= 150  # As the page says, East's share depends on chance.
+    if engine == "fabric":
+        assert output_of(".attested_by", printed).out.startswith(f'"{digest}')
+        assert output_of("sha256sum", printed).out.startswith(digest)
+        assert list(json.loads(output_of("scores:List", printed).out).values()) == after_mistake
+
+
+def payments(printed):
+    """Return what North, South and East were paid, from the first table of `fabric-fl scores`."""
+    return [int(row.split()[-1]) for row in printed.out.splitlines()[1:4]]
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.fabric
+@skip_without_fabric
+def test_three_companies_on_three_machines_follow_their_tutorial(tmp_path):
+    """A script stands in for systemd. The programs run in the environment that has PyTorch, but no client of a CA."""
+    if reason := why_not():
+        pytest.skip(f"several machines were not tried: {reason}")
+    if not WITH_PYTORCH.exists():
+        pytest.skip("`make test-libraries` has not installed PyTorch: the tutorial between companies was not tried")
+    page = Page.read("tutorial-companies.md").replacing(
+        {"python create.py": f"{WITH_PYTORCH} create.py", "[python, job.py]": f"[{WITH_PYTORCH}, job.py]"}
+    )
+    (stand_ins := tmp_path / "bin").mkdir()
+    write_systemd_stand_ins(stand_ins)
+
+    with ExitStack() as stack:
+        hosts = [f"{name.lower()}.example" for name in companies_tutorial.HOSPITALS]
+        shells = {}
+        for name, machine in zip(
+            companies_tutorial.HOSPITALS, stack.enter_context(machines(tmp_path, hosts)), strict=True
+        ):
+            variables = activated(stand_ins, HOME=str(machine.folder), XDG_STATE_HOME="")
+            stack.callback(machine.run, "fabric-fl", "network", "down", check=False, **variables)
+            shells[name] = stack.enter_context(Shell(machine.folder, variables, machine.command()))
+
+        companies_tutorial.follow(page, shells, first=2)

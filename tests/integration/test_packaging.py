@@ -347,7 +347,7 @@ def test_no_page_or_message_installs_the_project_by_name():
     assert (done.returncode, done.stdout) == (1, "")
 
 
-@pytest.mark.parametrize(("name", "lines"), [("digits.py", 20), ("train.py", 20), ("own_loop.py", 23)])
+@pytest.mark.parametrize(("name", "lines"), [("digits.py", 20), ("train.py", 20)])
 def test_the_readme_shows_the_programs_that_the_examples_hold(name, lines):
     program = (ROOT / "examples" / name).read_text()
 

@@ -1,8 +1,4 @@
-"""Measure what a member earns that stops working, how often it is reported, and how often honest members are.
-
-It also computes a *hold*, which the product does not have: a reported member would lose its pay for training in the
-rounds that led to the report, and for as long as its updates stay unrelated.
-"""
+"""Measure what a member earns that stops working, how often it is reported, and how often honest members are."""
 
 from __future__ import annotations
 
@@ -109,7 +105,6 @@ class Result(NamedTuple):
     Attributes:
         is_reported: Whether all idle members are named; in an honest task, whether any updates are reported unrelated.
         paid: An idle member's pay for training, divided by an honest one's.
-        kept: The same with the hold.
     """
 
     table: Table
@@ -117,7 +112,6 @@ class Result(NamedTuple):
     sent: str | None
     is_reported: bool
     paid: float = 1.0
-    kept: float = 1.0
 
 
 def train(table: Table, setting: Setting, how: str, forge: Forge | None, index: int, rounds: int = ROUNDS) -> Run:
@@ -180,20 +174,17 @@ def settle(run: Run) -> tuple[Sequence[Settlement], ScoreFindings]:
     return settled, score_findings(task, settled, (each for round_ in opened for each in round_))
 
 
-def held_rounds(run: Run) -> np.ndarray:
-    """Return whether a hold would take each member's pay for each round, `[round, member]`.
+def has_false_alarm(run: Run) -> bool:
+    """Return whether any member of an honest task would be reported for unrelated updates, without scoring the task.
 
-    An unrelated update adds a strike, up to four, and any other removes one. Pay waits while a member has strikes, and
-    is held from three strikes on.
+    As in `score_findings`, an unrelated update adds a strike, any other removes one, and three lead to a report.
     """
-    held = np.zeros((len(run.selected), len(run.holdouts)), bool)
-    strikes, since = np.zeros((2, len(run.holdouts)), int)
-    for number, (selected, unrelated) in enumerate(zip(run.selected, run.unrelated(), strict=True)):
-        for member in selected:
-            since[member] = since[member] if strikes[member] else number
-            strikes[member] = min(4, strikes[member] + 1) if member in unrelated else max(0, strikes[member] - 1)
-            held[since[member] : number + 1, member] |= strikes[member] >= 3
-    return held
+    strikes = np.zeros(len(run.holdouts), int)
+    for selected, unrelated in zip(run.selected, run.unrelated(), strict=True):
+        strikes[selected] = np.maximum(0, strikes[selected] + np.where(np.isin(selected, unrelated), 1, -1))
+        if strikes.max() >= 3:
+            return True
+    return False
 
 
 def measure(table: Table) -> list[Result]:
@@ -202,15 +193,15 @@ def measure(table: Table) -> list[Result]:
     for name, setting in SETTINGS.items():
         for case, index in product(HONEST if setting.idlers == 1 else (), range(4)):
             run = train(table, setting, case.division, None, index)
-            results.append(Result(table, name, None, bool(held_rounds(run).any())))
+            results.append(Result(table, name, None, has_false_alarm(run)))
         for (place, (sent, forge)), index in product(enumerate(FORGED.items()), (0, 3)):
             run = train(table, setting, "same", forge, index + place + len(table.name))
             settled, findings = settle(run)
             members = task_of("merit", len(run.holdouts), ROUNDS).trainers
             paid = np.array([[each.payments.get(member, 0) for member in members] for each in settled])
             idle, honest = slice(setting.idlers), paid[:, setting.idlers :].mean()
-            ratios = (float(each[:, idle].mean() / honest) for each in (paid, paid * ~held_rounds(run)))
-            results.append(Result(table, name, sent, {*members[idle]} <= {*findings.reasons}, *ratios))
+            ratio = float(paid[:, idle].mean() / honest)
+            results.append(Result(table, name, sent, {*members[idle]} <= {*findings.reasons}, ratio))
     return results
 
 
@@ -220,7 +211,7 @@ def comparison(processes: Executor) -> Iterator[str]:
 
 
 def tables(results: Sequence[Result]) -> Iterator[str]:
-    """Yield the table of docs/pay.md, and one with the two figures of each setting that decide about a hold."""
+    """Yield the table of docs/pay.md, and one with the false alarms of each setting."""
     tested = [each for each in results if each.setting != MOMENTUM]
     rows = {f"trains once, then sends {sent}": [each for each in tested if each.sent == sent] for sent in FORGED}
     rows["is honest, as are all others"] = [each for each in tested if each.sent is None]
@@ -233,9 +224,13 @@ def tables(results: Sequence[Result]) -> Iterator[str]:
         ),
     )
     yield from markdown_table_lines(
-        "Honest tasks with a false alarm, and what a noisy replay would keep under a hold, on known and unseen tables:",
-        ("setting", "false alarms, known", "unseen", "a replay keeps, known", "unseen"),
-        ((name, *_setting_cells([each for each in results if each.setting == name])) for name in SETTINGS),
+        "Honest tasks with a false alarm, on known and unseen tables:",
+        ("setting", "known", "unseen"),
+        (
+            (name, *_false_alarms([each for each in results if each.setting == name and each.sent is None]))
+            for name, setting in SETTINGS.items()
+            if setting.idlers == 1
+        ),
     )
 
 
@@ -247,7 +242,5 @@ def _reported(results: Sequence[Result]) -> str:
     return f"{fmean(each.is_reported for each in results):.1%}" if results else ""
 
 
-def _setting_cells(results: Sequence[Result]) -> Iterator[str]:
-    halves = [[each for each in results if each.table in some] for some in (TABLES, UNSEEN)]
-    yield from (_reported([each for each in half if each.sent is None]) for half in halves)
-    yield from (_mean([each.kept for each in half if each.sent == REPLAY]) for half in halves)
+def _false_alarms(honest: Sequence[Result]) -> Iterator[str]:
+    return (_reported([each for each in honest if each.table in some]) for some in (TABLES, UNSEEN))

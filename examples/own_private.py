@@ -29,7 +29,7 @@ def fit(net, job):
 
 with fl.local_network(names) as network:
     network.declare("care", data, epsilon=3)
-    private = {"purpose": "care", "privacy": {"epsilon": 3}, "masking": {"groups": 1}}
+    private = {"purpose": "care", "privacy": {"epsilon": 3}, "masking": True}
     network["North"].create_task("cancer", fl.weights_of(net), scoring={"rule": "none"}, **private)
     result = network.train("cancer", data, model=net, fit=fit)
 

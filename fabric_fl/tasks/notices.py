@@ -153,7 +153,7 @@ def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Itera
     the option of `fabric-fl run`.
     """
     if not spec.get("masking"):
-        remedy = "choose “Hide the updates”" if in_form else 'add masking={"groups": 1}'
+        remedy = "choose “Hide the updates”" if in_form else "add `masking=True`"
         if APP_DIGEST in json.loads(spec.get("config", "{}")):
             remedy = "add `--masked`, or `masked=True` in Python"
         yield (

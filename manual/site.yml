@@ -66,9 +66,17 @@ nav:
           - operations.md
           - Tokens: market.md
           - approvals.md
+          - web-interface.md
+      - Deploy:
+          - companies.md
+          - existing-channel.md
+          - test-network.md
+          - Docker: docker.md
+          - Kubernetes: kubernetes.md
       - Audit:
           - model-files.md
           - verification.md
+          - Audit with Fabric's command line: audit.md
       - Tables and analyses:
           - data.md
           - browser.md
@@ -79,6 +87,7 @@ nav:
       - Extend:
           - own-library.md
           - own-kinds.md
+          - own-studies.md
   - Explanations:
       - How a round works: rounds.md
       - pay.md
@@ -96,22 +105,14 @@ nav:
           - task-settings.md
           - reference/task-fields.md
           - custom-trainers.md
-          - own-studies.md
       - Networks:
           - profile.md
-          - companies.md
-          - existing-channel.md
-          - test-network.md
-          - web-interface.md
-          - Docker: docker.md
-          - Kubernetes: kubernetes.md
           - devnet.md
           - environment.md
       - Protocol:
           - protocol.md
           - codec.md
           - crossing-protocol.md
-          - Audit with Fabric's command line: audit.md
           - Contract: reference/contract.md
       - Python: reference/python
       - Commands: reference/commands

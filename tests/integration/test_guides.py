@@ -1,12 +1,11 @@
-"""Each guide of the manual begins with a complete example, which prints what the page shows."""
+"""A guide of the manual begins with a complete example, which prints what the page shows."""
 
 import pytest
 from fabric_programs import needs_fabric
-from guides import follow_example
+from guides import GUIDES, follow_example
 from pages import ROOT, Page
 from soaking import SOAKING
 
-from fabric_fl.cli.docs import contents
 from hlf.osutil.ports import free_ports
 
 LONG = (
@@ -21,6 +20,7 @@ RUN_ELSEWHERE = {
     "own-code": "libraries/guides_flower_torch_cases.py",
     "own-kinds": "integration/test_check_kind.py",
     "own-library": "integration/test_own_library.py",
+    "own-studies": "unit/analyses/test_analysis_plugins.py",
     "tff": "integration/test_api_page.py",
 }
 MARKS = {"operations": needs_fabric, "browser": LONG, "crossing": LONG, "decisions": LONG, "statistics": LONG}
@@ -31,7 +31,6 @@ BY_CHANCE = {
     "operations": r"\d+ s",
     "tasks": r"(Clinic \d(, )?){3}|\d/2|≈[\d.]+",
 }
-GUIDES = contents()["Guides"]
 
 
 @pytest.mark.parametrize(

@@ -16,12 +16,11 @@ from zlib import crc32
 
 import pytest
 from click.testing import CliRunner
-from guides import example_steps
+from guides import GUIDES, example_steps
 from pages import Page
 from printed_commands import in_block, in_messages, on_pages
 
 from fabric_fl.cli import main
-from fabric_fl.cli.docs import contents
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network.site import installation
 
@@ -60,7 +59,7 @@ NOT_RUN = {
 
 GUIDES_EXAMPLES = {
     (page, command)
-    for page in (f"{name}.md" for name in contents()["Guides"])
+    for page in (f"{name}.md" for name in GUIDES)
     for step in example_steps(Page.read(page))
     for command in in_block(step.text)
 }

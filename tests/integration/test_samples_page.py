@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from fabric_programs import needs_fabric
+from pages import Page, Printed
 from samples_docker import GATEWAY
 
 from fabric_fl.network.engine import find_program
@@ -70,6 +71,8 @@ def test_the_page_leads_from_the_test_network_to_an_audited_task(tmp_path):
     assert done.returncode == 0, f"{done.stdout[-2000:]}\n{done.stderr[-3000:]}"
     assert "ok       anchor peers\n" in done.stdout
     (digest,) = set(re.findall(r"^Org[12]MSP: model 2, (\w{64})$", done.stdout, re.M))
+    shown = "".join(step.shown for step in Page.read("test-network.md").steps)
+    assert Printed(done.stdout, "").lacks(shown) == []
     assert done.stdout.count(" identical\n") == 2
     assert f'"digest":"{digest}"' in done.stdout
     assert "problem  contract's process: your peer gets no answer" in (tmp_path / "not-restarted.txt").read_text()

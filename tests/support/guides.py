@@ -7,6 +7,13 @@ from pathlib import Path
 
 from pages import Block, Page, Printed, Shell, own_network
 
+from fabric_fl.cli.docs import contents
+
+OWN_SET_UP = {"audit", "companies", "docker", "existing-channel", "kubernetes", "test-network", "web-interface"}
+"""Guides whose commands need more than an empty folder, such as a running network, other machines or a cluster."""
+
+GUIDES = [name for name in contents()["Guides"] if name not in OWN_SET_UP]
+
 
 def example_steps(page: Page) -> list[Block]:
     """Return the blocks of commands that belong to a guide's example."""

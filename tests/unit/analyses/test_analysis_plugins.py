@@ -8,6 +8,7 @@ from importlib.metadata import MetadataPathFinder
 from pathlib import Path
 
 import pytest
+from pages import Page, Shell, activated
 from scipy.stats import ttest_ind
 from studies import lifelines
 from studytask import Study
@@ -141,17 +142,15 @@ def test_example_task_file_is_valid_and_its_mistakes_name_their_line(installed, 
 
 def test_the_study_can_be_tried_without_a_network(installed, wheel, tmp_path):
     installed.add(wheel)
-    people = lifelines.datasets.load_rossi().rename(columns={"fin": "treated"})
-    for name, third in (("north", 0), ("south", 1)):
-        people[people.index % 3 == third].to_csv(tmp_path / f"{name}.csv", index=False)
-    (tmp_path / "schema.yaml").write_text(FILES["schema.yaml"])
-    program = f"import sys; sys.path.insert(0, {str(installed.folder)!r})\n{FILES['try.py']}"
+    for name, text in FILES.items():
+        (tmp_path / name).write_text(text)
+    (step,) = Page(PAGE).steps
 
-    told = subprocess.run([sys.executable, "-c", program], cwd=tmp_path, check=True, capture_output=True, text=True)
+    with Shell(tmp_path, activated(PYTHONPATH=str(installed.folder))) as shell:
+        printed = shell.run(step.text)
 
-    two = people[people.index % 3 < 2]
-    expected = ttest_ind(two["age"][two["treated"] == 1], two["age"][two["treated"] == 0], equal_var=False)
-    assert float(re.search(r"'p': ([\d.]+)", told.stdout)[1]) == pytest.approx(expected.pvalue, rel=1e-10)
+    assert printed.out == step.shown
+    assert printed.out.endswith(f"p = {ttest_ind(range(21, 80, 2), range(20, 80, 2), equal_var=False).pvalue:.2f}\n")
 
 
 def test_a_package_can_add_a_kind_that_is_no_study(installed):

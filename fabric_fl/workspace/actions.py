@@ -217,7 +217,7 @@ def cancel(ledger: FLLedger, task: str) -> ActionResult[Cancellation]:
         effect = f"ends with round {status.round.number}"
     else:
         effect = "continues until more of them vote to end it"
-    return ActionResult(f"{task} is to end for " + organisations(status.cancel_wanted_by) + f": it {effect}.", record)
+    return ActionResult(organisations(status.cancel_wanted_by) + f" asked to end {task}: it {effect}.", record)
 
 
 def withdraw_question(ledger: FLLedger, task: str, reason: str) -> ActionResult[Cancellation]:

@@ -110,7 +110,7 @@ def test_each_open_vote_can_be_cast_with_its_button(pages, market):
     assert "7 tokens, agreed by Org1MSP, Org3MSP: not issued yet." in said["/decide/issue"]
     assert "Order o of Org1MSP is placed" in said["/decide/vote_on_order"]
     assert "2 of 2 votes for Org1MSP, Org2MSP with q = 2." in said["/decide/elect"]
-    assert "t1 is to end for Org2MSP, Org3MSP: it ends with round 1." in said["/decide/cancel"]
+    assert "Org2MSP, Org3MSP asked to end t1: it ends with round 1." in said["/decide/cancel"]
     assert person.decisions("/todo") == []
 
 
@@ -261,5 +261,5 @@ def test_task_page_has_buttons_to_cancel_elect_validators_and_continue(tmp_path)
         assert pages.post("/decide/elect", elected, **person.cookie).status == 303
         assert scenario.read("validators:Read", TASK)["votes"][0]["validators"] == [ORG1, ORG2, ORG4]
         told = person.press("/decide/cancel", forms["/decide/cancel"])
-        assert "t1 is to end for Org1MSP: it ends with round 1." in told
+        assert "Org1MSP asked to end t1: it ends with round 1." in told
         assert "/decide/cancel" not in dict(person.decisions(f"/tasks/{TASK}"))

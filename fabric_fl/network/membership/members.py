@@ -590,7 +590,7 @@ class Members:
                 return f"{error.message}. Your programs connect to them only after you confirm this: `{command}`."
         if self._on_fabric and not isinstance(newcomer, Guest):
             if all(each.msp_id != newcomer.msp_id for each in self._ledger.participants()):
-                there = "run `fabric-fl join invitation.fl` there"
+                there = "let `fabric-fl join` finish there, or run it again"
                 return f"{request.name} is a member. Its own machine must get ready: {there}."
             network = open_network(self._home.root)
             topology = load_topology(consortium.with_member(newcomer), network.layout)

@@ -167,9 +167,9 @@ def test_participant_todo_lists_open_elections_and_motions(call, clients):
 def test_validators_cancel_a_task_by_their_quorum(call, clients):
     clients["Org1MSP"].create_task(SPEC)
     result = call("task", "cancel", "task-1", organisation=2)
-    assert result.stdout == f"task-1 is to end for {TWO}: it continues until more of them vote to end it.\n"
+    assert result.stdout == f"{TWO} asked to end task-1: it continues until more of them vote to end it.\n"
     both = call("task", "cancel", "task-1", organisation=3)
-    assert both.stdout == f"task-1 is to end for {TWO}, {THREE}: it ends with round 1.\n"
+    assert both.stdout == f"{TWO}, {THREE} asked to end task-1: it ends with round 1.\n"
     clients["Org1MSP"].abort("task-1", 1)
     assert call("task", "list").stdout.splitlines()[1].split()[1] == "cancelled"
     assert call("task", "cancel", "task-1").stderr.startswith("error FL-TASK-ENDED: task task-1 is cancelled")
@@ -254,9 +254,7 @@ def test_showing_budgets_restores_the_spent_amount_on_a_restored_ledger(call, cl
 
 def test_a_task_that_waits_for_its_trainers_ends_when_it_is_cancelled(call, clients):
     clients["Org1MSP"].create_task(specification(start="joined", id="early"))
-    assert (
-        call("task", "cancel", "early").stdout == f"early is to end for {ONE}: it has ended before its first round.\n"
-    )
+    assert call("task", "cancel", "early").stdout == f"{ONE} asked to end early: it has ended before its first round.\n"
     assert clients["Org1MSP"].status("early").head.status == "cancelled"
 
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from fabric_fl._text import count_of
+from fabric_fl._text import count_of, listed
 from fabric_fl.errors import FabricFLError
 from fabric_fl.exports.model_file import CHECKABLE, DIGEST, NUMBER, PROOF, TASK, open_model_file, weights_file
 from fabric_fl.exports.proof import Proof
@@ -101,8 +101,9 @@ def _require_trusted(
     """
     unknown = [msp_id for msp_id, own in roots.items() if trusted.isdisjoint(own)]
     unknown += [msp_id for msp_id, root in endorsed.signers.items() if root not in trusted]
-    if unknown:
-        raise ReceiptError(f"the root certificate of {unknown[0]} is not among those that you have given")
+    if unknown := list(dict.fromkeys(unknown)):
+        subject = "certificate of {} is" if len(unknown) == 1 else "certificates of {} are"
+        raise ReceiptError(f"the root {subject.format(listed(unknown))} not among those that you have given")
     signed = len(set(endorsed.signers.values()))
     if 2 * signed <= len(trusted):
         raise ReceiptError(

@@ -39,4 +39,5 @@ def unequal_weights_warning(weights: Mapping[str, int]) -> str | None:
     if weights[heaviest] <= UNEQUAL * min(weights.values()):
         return None
     share = f"{weights[heaviest]} of its group's {sum(weights.values())} examples"
-    return f"{heaviest} has {share}: their sum reveals much of its update; more partners of similar size would hide it"
+    risk = "the group's sum reveals much of its update; more partners of similar size would hide it"
+    return f"{heaviest} has {share}, so {risk}"

@@ -55,7 +55,7 @@ def absence_notice(task: Task, *, in_form: bool = False) -> str:
             f"Once all trainers have joined, {task.id} goes on while {members} missing. The rest of a missing "
             "member's group sits out, too."
         )
-    waits, count = f"{task.id} survives no absence: it waits while one member is missing.", len(task.trainers)
+    waits, count = f"{task.id} will wait whenever a member is missing.", len(task.trainers)
     if len(task.validators) == task.q:
         waits += " It needs all its validators (`q`)."
     least = fewest_updates(map(len, task.groups), task.aggregation.groups)

@@ -56,6 +56,7 @@ def _lines(path: Path, checked: ModelVerification, is_trusted: bool) -> Iterator
     yield f"Signed by the peers of: {listed(list(endorsed.signers))}, of {count_of(len(checked.roots), 'member')}"
     if checked.uncovered:
         yield f"Arrays that the proof does not cover: {_some(checked.uncovered)}"
+        yield "That is usual for BatchNorm's counters, and for frozen, tied or local weights."
     if checked.others:
         yield f"Files that the proof does not cover: {_some(checked.others)}"
     if revoked := sorted({mark["participant"] for mark in model.revoked}):

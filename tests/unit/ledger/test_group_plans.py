@@ -108,7 +108,7 @@ def test_the_absences_survived_are_those_found_by_trying_all(me, count, groups, 
 @pytest.mark.parametrize(
     ("count", "groups", "fields", "ending"),
     [
-        (5, 1, {}, "t survives no absence: it waits while one member is missing."),
+        (5, 1, {}, "t will wait whenever a member is missing."),
         (6, 1, {}, "three updates, and in a group of three, two together can read the third."),
         (9, 1, {}, "four updates, and in a group of four, three together can read the remaining one."),
         (6, 2, {"min_updates": 4}, "With `min_updates` set to 3, that member would cost only its group."),

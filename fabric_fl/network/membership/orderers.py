@@ -38,6 +38,8 @@ from fl_chaincode.records import ADMIT, ORDERERS, Motion
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.gateway.peer import channel_config
 from hlf.mspdir import make_private
+from hlf.osutil.polling import poll_until
+from hlf.osutil.tunnel import is_directly_reachable
 from hlf.profile import ConnectionProfile
 
 if TYPE_CHECKING:
@@ -264,6 +266,8 @@ class Orderers:
         if 2 * len(present) < len(consenters_of(now.config)):
             for orderer, consenter in zip(orderers, self._local_consenters(), strict=True):
                 if orderer in lost and consenter.key in {each.key for each in present}:
+                    # A starting orderer crashes without these files. It opens this port after it has read them.
+                    poll_until(partial(is_directly_reachable, str(orderer.admin)), 0.2, _JOIN_SECONDS)
                     shutil.rmtree(self._layout.node(orderer.name) / "tls")
             reconfigure(self._home, lambda text: text, self._notify)  # `up` enrols the new keys.
             for orderer in lost:

@@ -28,7 +28,7 @@ def block(text: str, language: str = "text") -> str:
 
 
 def with_columns_marked(text: str) -> str:
-    """Return a page whose printed tables have the class `columns`. site.css shrinks them, where it wraps other code."""
+    """Return a page whose printed tables have the class `columns`. site.css wraps only other code on a phone."""
 
     def marked(match: re.Match[str]) -> str:
         is_table = match[1] in {"", "text"} and len(_ROW.findall(match[2])) > 1

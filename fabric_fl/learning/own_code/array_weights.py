@@ -126,7 +126,8 @@ def _classify_array(name: str, leaf: Any) -> Role:
             f"the weights cannot be read: {where} is no array of real numbers, but {what}",
             code="FL-MODEL-KIND",
             remedy="Pass a Keras model, a torch.nn.Module, or lists and dicts of arrays, such as "
-            "[model.coef_, model.intercept_] of scikit-learn. To add a library, see `fabric-fl docs own-library`. "
+            "[model.coef_, model.intercept_] of scikit-learn; see `fabric-fl docs own-code`. "
+            "To add a library, see `fabric-fl docs own-library`. "
             "Forests and boosted trees cannot be averaged: use the kind `trees` of `fabric-fl docs statistics`.",
         )
     if kind != "f":

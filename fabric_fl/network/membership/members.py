@@ -468,7 +468,8 @@ class Members:
         missing = self._ledger.consortium().majority - len(motion.votes)
         if not motion.carried:
             against = f" Against it: {', '.join(motion.against)}." if motion.against else ""
-            return f"{len(motion.votes)} have agreed, {max(1, missing)} more must.{against}"
+            agreed = f"{len(motion.votes)} {'has' if len(motion.votes) == 1 else 'have'} agreed"
+            return f"{agreed}, {max(1, missing)} more must.{against}"
         if self._on_fabric and (waits := self._submit_channel_update(motion)):
             return waits
         with locked_for_changes(self._home):

@@ -49,7 +49,7 @@ def test_two_of_three_agree_and_the_network_knows_the_newcomer(
 ) -> None:
     request = answer(members[0].invite("St. Lukas", "Anna"))
     motion = members[0].agree(members[0].receive_request(request.text))
-    assert members[0].apply_motion(motion) == "1 have agreed, 1 more must."
+    assert members[0].apply_motion(motion) == "1 has agreed, 1 more must."
 
     question = members[1].question("St. Lukas")
     assert (question.words, [each.address for each in question.addresses]) == (request.words, ["localhost:9051"])
@@ -102,7 +102,7 @@ def test_member_that_declines_is_named_to_the_others(members: list[Members]) -> 
     members[1].refuse(members[1].question("StLukasMSP"))
 
     assert (
-        members[0].apply_motion(members[0].reload_motion(motion)) == "1 have agreed, 1 more must. Against it: Org2MSP."
+        members[0].apply_motion(members[0].reload_motion(motion)) == "1 has agreed, 1 more must. Against it: Org2MSP."
     )
 
 

@@ -13,7 +13,14 @@ from machines import machines, why_not
 from pages import ROOT, WHO_HAS_SIGNED, Page, Shell, activated, output_of, own_network
 from standing import write_systemd_stand_ins
 
-BY_CHANCE = rf'{WHO_HAS_SIGNED}|(?<=^\[)"Org.*(?=]$)|(?<=accuracy is )\d'
+BY_CHANCE = "|".join(
+    [
+        WHO_HAS_SIGNED,
+        r'(?<=^\[)"Org.*(?=]$)',
+        "its loss is .*(?=The usual causes)",  # A range has one figure if its ends are equal.
+        "(?<=^East {10}1 {9})1 +0",  # The guard may refuse East's update.
+    ]
+)
 WITH_PYTORCH = ROOT / ".venv-libraries" / "bin" / "python"
 
 

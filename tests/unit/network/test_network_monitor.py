@@ -11,7 +11,8 @@ from fabric_fl.network.site.monitor import _app
 
 def status_of(path, *, scheme="https", token=b"secret", authorization=None, is_stuck=False, is_connected=True):
     """Return the status with which the port answers a request from another machine."""
-    participant = SimpleNamespace(is_connected=is_connected, file_error=None, jobs=(), holdups=(), is_stuck=is_stuck)
+    state = {"is_connected": is_connected, "is_stuck": is_stuck, "has_valid_assignments": True}
+    participant = SimpleNamespace(**state, jobs=(), holdups=())
     app = _app(participant, SimpleNamespace(text=lambda: "up 1\n"), token, os.geteuid())
     headers = [(b"host", b"localhost"), *([(b"authorization", authorization)] if authorization else [])]
     scope = {"type": "http", "method": "GET", "path": path, "scheme": scheme, "headers": headers}

@@ -17,7 +17,7 @@ from pathlib import Path
 
 _TOOLS = ("ip", "mount", "nsenter", "unshare")
 _SBIN = {"PATH": f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"}
-_SLEEP = "import time; time.sleep(7200)"
+_KEEP = "import sys; sys.stdin.read()"  # It ends with the test, even if that is killed.
 
 
 class Machine:
@@ -135,8 +135,8 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
     keepers: list[subprocess.Popen[bytes]] = []
 
     def namespace() -> int:
-        command = ["unshare", "--net", "--mount", sys.executable, "-c", _SLEEP]
-        keeper = subprocess.Popen(command, env=_SBIN)
+        command = ["unshare", "--net", "--mount", sys.executable, "-c", _KEEP]
+        keeper = subprocess.Popen(command, env=_SBIN, stdin=subprocess.PIPE)
         keepers.append(keeper)
         own = Path("/proc/self/ns/net").readlink()
         deadline = time.monotonic() + 60
@@ -176,7 +176,7 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
             keeper.kill()
         for keeper in keepers:
             with suppress(subprocess.TimeoutExpired):
-                keeper.wait(timeout=60)
+                keeper.communicate(timeout=60)
 
 
 def _inside(keeper: int, script: str) -> None:

@@ -108,7 +108,7 @@ def test_commands_report_an_unknown_task(tasks: Tasks, tmp_path: Path) -> None:
     assert "there is no task 'task-9'" in told(call(tasks, "task", "show", "task-9"), "FL-TASK-UNKNOWN")
     data = save(tmp_path / "data.npz", *patients(1))
     said = told(call(tasks, "participant", "run", "task-9", "--data", data), "FL-TASK-UNKNOWN")
-    assert "With --wait, this command waits until it is created." in said
+    assert "With --wait, the job waits until it is created." in said
 
 
 def test_participant_run_reports_an_unregistered_organisation(tasks: Tasks, tmp_path: Path) -> None:

@@ -31,7 +31,7 @@ from bench import costs, results
 from bench.child import Child, python_path
 from bench.contract_calls import specification
 from bench.growth import has_fabric
-from bench.results import ROOT, Result
+from bench.results import ROOT, Result, markdown_table
 from bench.usage import processor_seconds
 from fabric_fl import Participant
 from fabric_fl.aggregation import AggregationWorker, write
@@ -140,8 +140,7 @@ def comparison(measured: Mapping[str, Sequence[Cost]]) -> str:
         rows[label] = [f"{median(values):.2f} ({min(values):.2f} to {max(values):.2f})" for values in each]
     for name in (costs.TIME, costs.PROCESSOR) if len(medians) > 1 else ():
         rows[f"{name} ÷ the last column's"] = [f"{own[name] / medians[-1][name]:.2f}" for own in medians]
-    lines = [f"| {' | '.join((label, *cells))} |" for label, cells in {"a round": measured, **rows}.items()]
-    return "\n".join((lines[0], "|---|" + "--:|" * len(measured), *lines[1:]))
+    return markdown_table(("a round", *measured), ((label, *cells) for label, cells in rows.items()))
 
 
 def _medians(runs: Sequence[Cost]) -> Cost:

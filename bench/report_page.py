@@ -7,7 +7,7 @@ import multiprocessing
 import os
 import sys
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from concurrent.futures import Executor, ProcessPoolExecutor
 from pathlib import Path
 
@@ -35,12 +35,6 @@ def run_parts(description: str, page: Path, parts: Mapping[str, Part], on_reques
         for name in [options.part] if options.part else [name for name in parts if name not in on_request]:
             print(write(page, name, parts[name](processes, options.heart)))
     print(f"{time.monotonic() - began:.0f} s", file=sys.stderr)
-
-
-def markdown_table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
-    """Return a table in Markdown, with all columns but the first aligned on the right."""
-    lines = [f"| {' | '.join(cells)} |" for cells in (headings, *rows)]
-    return "\n".join([lines[0], "|---|" + "--:|" * (len(headings) - 1), *lines[1:]])
 
 
 def write(page: Path, part: str, lines: Iterable[str]) -> str:

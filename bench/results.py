@@ -140,14 +140,15 @@ def _load_sentences(part: Any) -> str:
 def _ten_members_table(part: Any) -> str:
     """Return the table of a round of ten organisations over slow lines, with a row for Flower and for each setting."""
     values = {tuple(result["name"].split(": ")[1:]): result["value"] for result in part["results"]}
-    lines = ["| | transfers | ÷ Flower's | whole round | ÷ Flower's |", "|---|--:|--:|--:|--:|"]
+    rows = []
     for row in dict.fromkeys(row for row, _ in values):
         cells = [row]
         for figure in ("transfers", "round"):
             ratio = values.get((row, f"{figure} / Flower's"))
             cells += [f"{values[row, figure]:.1f} s", "" if ratio is None else f"{ratio:.2f}"]
-        lines.append(f"| {' | '.join(cells)} |")
-    return "\n".join((*lines, "", f"{part['results'][0]['note']} {_load_sentences(part)}"))
+        rows.append(cells)
+    table = markdown_table(("", "transfers", "÷ Flower's", "whole round", "÷ Flower's"), rows)
+    return f"{table}\n\n{part['results'][0]['note']} {_load_sentences(part)}"
 
 
 def _traffic_tables(part: Any) -> str:
@@ -158,6 +159,12 @@ def _traffic_tables(part: Any) -> str:
         stores, role, _ = up["name"].partition(": ")[2].split(", ")
         lines.append(f"| {stores} | {role} | {up['value']:.1f} | {down['value']:.1f} |")
     return "\n".join((*lines, "", _large_rounds_table({**part, "results": [waiting]})))
+
+
+def markdown_table(headings: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    """Return a table in Markdown, with all columns but the first aligned on the right."""
+    lines = [f"| {' | '.join(cells)} |" for cells in (headings, *rows)]
+    return "\n".join([lines[0], "|---|" + "--:|" * (len(headings) - 1), *lines[1:]])
 
 
 def block(name: str, text: str) -> str:

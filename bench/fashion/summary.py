@@ -13,7 +13,7 @@ from typing import Any
 
 from bench.fashion.data import BATCH_SIZE
 from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, TARGETS, Run
-from bench.report_page import markdown_table
+from bench.results import markdown_table
 
 Saved = Mapping[str, Mapping[str, Any]]
 """Each run's results, by its key. Times and memory are lists, with an item for each time that it was measured."""

@@ -18,7 +18,7 @@ from bench import sites
 from bench.guard import members, network
 from bench.guard.rounds import Rounds, Weights, task
 from bench.pay.data import Examples
-from bench.report_page import markdown_table
+from bench.results import markdown_table
 
 ROUNDS, HIDDEN, COUNTS = 15, 24, (3, 5, 10)
 _PRETRAINING = 20  # epochs

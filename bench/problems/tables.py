@@ -16,7 +16,7 @@ from bench.pay import public_tables
 from bench.pay.data import Dataset, Examples, skewed_equally
 from bench.pay.public_tables import Table
 from bench.problems.simulation import MISTAKES, Run, problems_by_round, train
-from bench.report_page import markdown_table
+from bench.results import markdown_table
 
 SEED = 141_421  # The limits were chosen with other seeds.
 MEMBERS, SIZES = (3, 5, 10), (500, 100)

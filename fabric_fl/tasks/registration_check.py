@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 from fabric_fl._command_text import command_line
 from fabric_fl._text import in_words, listed
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.tasks.resolve import member_ids
+from fl_chaincode.records import Participant
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
 
@@ -26,7 +27,7 @@ def require_enough_registered(ledger: FLLedger, spec: Mapping[str, Any]) -> None
     needed = MIN_GROUP_SIZE * groups
     if len(spec["trainers"]) >= needed or len(registered := ledger.participants()) >= needed:
         return
-    absent = _unregistered(ledger)
+    absent = _unregistered(ledger, registered)
     if len(registered) + len(absent) >= needed:
         raise LedgerRefused(
             "FL-TASK-MASKING",
@@ -37,12 +38,12 @@ def require_enough_registered(ledger: FLLedger, spec: Mapping[str, Any]) -> None
 
 def unregistered_notices(ledger: FLLedger, task: str) -> list[str]:
     """Return a notice for the creator of a task for all registered organisations, if members have not registered."""
-    absent = _unregistered(ledger)
+    absent = _unregistered(ledger, ledger.participants())
     return [f"{_not_registered(absent)}, and so cannot take part in {task}. {how_to_register()}"] if absent else []
 
 
-def _unregistered(ledger: FLLedger) -> list[str]:
-    registered = {participant.msp_id for participant in ledger.participants()}
+def _unregistered(ledger: FLLedger, participants: Iterable[Participant]) -> list[str]:
+    registered = {participant.msp_id for participant in participants}
     return [msp_id for msp_id in member_ids(ledger) if msp_id not in registered]
 
 

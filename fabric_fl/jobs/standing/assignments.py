@@ -111,10 +111,11 @@ def misnamed_creators(assignments: Sequence[Assignment], ledger: FLLedger) -> li
     The name is never resolved, because any member can take it. Nor does it make the file invalid, or a member could
     stop an organisation's jobs by registering under the MSP ID of a former or future member.
     """
-    if not any(entry.creators for entry in assignments):
+    unknown = {creator for entry in assignments for creator in entry.creators}
+    if not unknown or not (unknown := unknown.difference(member_ids(ledger))):
         return []
     participants = ledger.participants()
-    ids = {participant.msp_id for participant in participants}
+    unknown -= {participant.msp_id for participant in participants}
     return [
         (
             f"{FILE}: entry {number} has {creator} among its `creators`, which is a name, and so matches no task",
@@ -123,9 +124,9 @@ def misnamed_creators(assignments: Sequence[Assignment], ledger: FLLedger) -> li
         )
         for number, entry in enumerate(assignments, 1)
         for creator in entry.creators
-        if creator not in ids
+        if creator in unknown
         for owner in participants
-        if folded(owner.name) == folded(creator) and creator not in member_ids(ledger)
+        if folded(owner.name) == folded(creator)
     ]
 
 

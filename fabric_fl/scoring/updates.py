@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
+import mmap
 import threading
 from collections.abc import Collection, Generator, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import cache
 
 import numpy as np
@@ -130,7 +131,7 @@ class Held:
         if sum(map(len, rows)) * size > MAX_CACHED_ELEMENTS:
             self._values = {}
             return Updates(reading)
-        matrix = np.empty((len(rows), size), np.float32)
+        matrix = _mapped_matrix(len(rows), size)
         for index, row in enumerate(rows):
             if row in self._values:
                 matrix[index] = self._values[row]
@@ -138,6 +139,17 @@ class Held:
                 reading.read(index, matrix[index])
         self._values = dict(zip(rows, matrix, strict=True))
         return Updates.of(matrix)
+
+
+def _mapped_matrix(rows: int, columns: int) -> Float32:
+    """Return a matrix whose memory goes back to the system when it is freed.
+
+    Each round allocates one in a new thread, and malloc would keep a freed one for each thread's heap.
+    """
+    memory = mmap.mmap(-1, max(1, 4 * rows * columns), access=mmap.ACCESS_COPY)
+    with suppress(AttributeError, OSError):  # Like numpy, ask for huge pages where the system has them.
+        memory.madvise(mmap.MADV_HUGEPAGE)
+    return np.ndarray((rows, columns), np.float32, memory)
 
 
 _linear_algebra = cache(ThreadpoolController)

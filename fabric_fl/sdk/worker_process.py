@@ -37,6 +37,8 @@ from fabric_fl.aggregation.errors import WorkerError
 from hlf.osutil.portability import is_posix
 
 CHUNK_BYTES = 2**20
+ALIGNMENT = 64
+"""PyTorch aligns its memory to so many bytes, and its results can depend on that."""
 _WATCH_S = 0.5
 _PLAIN = (str, int, float, type(None))
 _outbox: SimpleQueue[tuple[Any, ...]] = SimpleQueue()  # Unlike a pipe, it can be used while garbage is collected.
@@ -68,11 +70,16 @@ def send(pipe: Connection, ticket: int | None, message: Pickled) -> None:
 
 def _receive(pipe: Connection) -> tuple[int | None, Pickled]:
     ticket, data, sizes = pipe.recv()
-    buffers = [np.empty(size, np.uint8).data for size in sizes]
+    buffers = [_aligned_buffer(size) for size in sizes]
     for buffer in buffers:
         for start in range(0, len(buffer), CHUNK_BYTES):
             pipe.recv_bytes_into(buffer, start)
     return ticket, Pickled(data, buffers)
+
+
+def _aligned_buffer(size: int) -> memoryview:
+    memory = np.empty(size + ALIGNMENT, np.uint8)
+    return memory[-memory.ctypes.data % ALIGNMENT :][:size].data
 
 
 def outcome_of(function: Callable[[], Any]) -> bytes:

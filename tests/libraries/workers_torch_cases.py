@@ -1,10 +1,14 @@
-"""A worker process computes with the settings that the user's script has given PyTorch and JAX."""
+"""A worker process gets the tensors of the user's script, and the settings that it has given PyTorch and JAX."""
 
+import tracemalloc
 from contextlib import ExitStack, closing
 
 import jax
+import pytest
 import torch
+from torch.utils.data import DataLoader, SubsetRandomSampler, TensorDataset
 
+import fabric_fl as fl
 from fabric_fl.sdk.worker_settings import Settings
 from fabric_fl.sdk.workers import Worker
 
@@ -29,3 +33,65 @@ def test_a_worker_follows_the_script_and_keeps_what_only_its_own_code_has_set():
             assert in_worker(seen) == ("torch.float64", "float64", "highest", False)
         in_worker(lambda: torch.set_float32_matmul_precision("high"))
         assert in_worker(seen) == ("torch.float32", "float32", "high", True)
+
+
+@pytest.fixture(scope="module")
+def worker():
+    with closing(Worker()) as started:
+        yield started
+
+
+def test_tensors_arrive_equal_aligned_and_writable(worker):
+    whole = torch.randn(700, 1, 28, 28)
+    marked = whole.clone()
+    marked.unit = "mm"
+    tensors = [
+        *(whole, whole[100:600], whole[3:5], whole[5:5], whole[1, 0, 2, 3], whole[::2], whole.permute(0, 3, 2, 1)),
+        *(whole.to(memory_format=torch.channels_last), whole.bfloat16(), whole.long(), whole.repeat(2, 1, 1, 1) > 0),
+        *(whole.cfloat().mul(1j).conj(), torch.nn.Parameter(whole.clone()), whole.clone().requires_grad_(), marked),
+    ]
+
+    def features(tensor):
+        return type(tensor), tensor.dtype, tensor.shape, tensor.stride(), tensor.requires_grad, vars(tensor)
+
+    def doubled():
+        for tensor in tensors:
+            assert tensor.untyped_storage().data_ptr() % 64 == 0
+        return [(features(tensor), tensor.detach().add_(tensor.detach().clone())) for tensor in tensors]
+
+    for tensor, (seen, twice) in zip(tensors, worker.place(doubled).call("__call__"), strict=True):
+        assert seen == features(tensor)
+        assert torch.equal(twice, tensor + tensor)
+
+
+def test_a_slice_is_sent_without_the_rest_of_its_tensor_and_without_a_copy(worker):
+    part = torch.ones(10_000, 1000)[:2000]
+
+    tracemalloc.start()
+    try:
+        placed = worker.place(lambda: part.untyped_storage().nbytes())
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+
+    assert placed.call("__call__") == part.nbytes
+    assert peak < part.nbytes / 4
+
+
+def test_loaders_are_divided_among_workers_by_their_sizes_and_no_sampler_is_run_for_it():
+    def examples(count):
+        return TensorDataset(torch.ones(count, 1))
+
+    generator = torch.Generator()
+    state = generator.get_state()
+    data = {name: DataLoader(examples(count)) for name, count in (("North", 10), ("South", 20), ("East", 90))}
+    data["West"] = DataLoader(examples(500), sampler=SubsetRandomSampler(range(5), generator))
+    net = torch.nn.Linear(1, 1)
+
+    with fl.local_network(list(data), processes=2) as network:
+        network["North"].create_task("uneven", fl.weights_of(net), rounds=1)
+        network.train("uneven", data, model=net, fit=lambda net, job: torch.nn.init.ones_(net.weight))
+        north, south, east, west = (me.host.worker for me in network.values())
+
+    assert north is south is west is not east
+    assert torch.equal(generator.get_state(), state)

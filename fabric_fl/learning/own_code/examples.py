@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 import numpy as np
@@ -20,6 +20,14 @@ _ROWS = 1024  # rows that are hashed at a time
 def count_examples(data: Any) -> int | None:
     """Return the number of examples in arrays, pairs, dicts, data frames, data sets or loaders; None if unclear."""
     return CONTAINERS.count(data)
+
+
+def count_without_reading(data: Any) -> int | None:
+    """Return the number of examples; None if counting might read them, which could change their order."""
+    try:
+        return None if isinstance(data, Mapping) else _count_if_divisible(data)  # A dict may hold any containers.
+    except (TypeError, NotImplementedError):  # `__len__` of a stream
+        return None
 
 
 def split(data: Any, share: HoldoutFraction) -> tuple[Any, Any]:

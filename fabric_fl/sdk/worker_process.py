@@ -38,7 +38,7 @@ from hlf.osutil.portability import is_posix
 
 CHUNK_BYTES = 2**20
 ALIGNMENT = 64
-"""PyTorch aligns its memory to so many bytes, and its results can depend on that."""
+"""PyTorch aligns its memory to this many bytes, and its results can depend on that."""
 _WATCH_S = 0.5
 _PLAIN = (str, int, float, type(None))
 _outbox: SimpleQueue[tuple[Any, ...]] = SimpleQueue()  # Unlike a pipe, it can be used while garbage is collected.

@@ -1,4 +1,4 @@
-"""Send PyTorch's large tensors to a worker as arrays are sent: without a second copy in either process.
+"""Send PyTorch's tensors to a worker as arrays are sent: without a second copy in either process.
 
 PyTorch itself pickles a tensor by saving its whole storage into memory, even for a small slice of it.
 """
@@ -6,28 +6,40 @@ PyTorch itself pickles a tensor by saving its whole storage into memory, even fo
 from __future__ import annotations
 
 import sys
+from types import SimpleNamespace
 from typing import Any
+
+import numpy as np
 
 from fabric_fl.sdk.worker_process import ALIGNMENT, CHUNK_BYTES
 
 
-def reduced_tensor(item: Any) -> tuple[Any, ...] | None:
-    """Return how to pickle a plain, contiguous tensor with a large storage; None for any other object."""
-    torch = sys.modules.get("torch")
-    if torch is None or type(item) is not torch.Tensor:
+def tensor_reduction(item: Any) -> tuple[Any, ...] | None:
+    """Return how to pickle a plain tensor as the part of its storage that it spans; None for any other object."""
+    if type(item) is not getattr(sys.modules.get("torch"), "Tensor", None) or not _is_plain(item):
         return None
-    is_special = item.requires_grad or item.is_quantized or item.is_nested or item.is_conj() or item.is_neg()
-    if is_special or vars(item) or not item.is_cpu or item.layout is not torch.strided or not item.is_contiguous():
-        return None
-    if item.untyped_storage().nbytes() < CHUNK_BYTES or not item.numel():
-        return None
-    content = item.as_strided([item.numel()], [1]).view(torch.uint8).numpy()
-    return _rebuilt, (content, item.shape, item.stride(), item.dtype)
+    width, first = item.element_size(), item.storage_offset()
+    last = first + sum((length - 1) * stride for length, stride in zip(item.shape, item.stride(), strict=True))
+    offset = first % (ALIGNMENT // width)  # A slice keeps its alignment.
+    content = _bytes_of(item.untyped_storage())[(first - offset) * width : (last + 1) * width]
+    return _rebuild_tensor, (content, item.dtype, offset, item.shape, item.stride())
 
 
-def _rebuilt(content: Any, shape: Any, strides: Any, dtype: Any) -> Any:
-    torch = sys.modules["torch"]  # Unpickling the type has imported it.
+def _is_plain(tensor: Any) -> bool:
+    is_special = tensor.requires_grad or tensor.is_quantized or tensor.is_nested or tensor.is_conj() or tensor.is_neg()
+    is_in_memory = tensor.is_cpu and tensor.layout is sys.modules["torch"].strided and tensor.numel() > 0
+    return is_in_memory and not is_special and not vars(tensor)
+
+
+def _bytes_of(storage: Any) -> Any:
+    """Return an array that shares a storage's memory. After `Tensor.numpy`, the storage could no longer grow."""
+    interface = {"version": 3, "typestr": "|u1", "shape": (storage.nbytes(),), "data": (storage.data_ptr(), False)}
+    return np.asarray(SimpleNamespace(__array_interface__=interface, storage=storage))
+
+
+def _rebuild_tensor(content: Any, dtype: Any, offset: int, shape: Any, strides: Any) -> Any:
+    torch = sys.modules["torch"]  # Unpickling `dtype` has imported it.
     flat = torch.from_numpy(content)
-    if flat.data_ptr() % ALIGNMENT:  # A small slice arrives within the pickle.
+    if content.nbytes < CHUNK_BYTES:  # It was within the pickle, and so is not aligned.
         flat = flat.clone()
-    return torch.empty(0, dtype=dtype, device="cpu").set_(flat.untyped_storage(), 0, shape, strides)
+    return torch.empty(0, dtype=dtype, device="cpu").set_(flat.untyped_storage(), offset, shape, strides)

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from pickle import PicklingError
+from statistics import fmean
 from typing import Any, cast
 
 from fabric_fl.learning.import_allowlist import allowed_factories, allowing
@@ -36,12 +37,17 @@ def start_workers(count: int, threads: int) -> list[Worker]:
     return workers
 
 
-def balanced(sizes: Mapping[str, int], workers: Sequence[Worker]) -> dict[str, Worker]:
-    """Give each organisation a worker, so that all workers have about the same number of examples."""
-    loads, chosen = dict.fromkeys(workers, 0), {}
-    for name in sorted(sizes, key=sizes.__getitem__, reverse=True):
+def balanced(sizes: Mapping[str, int | None], workers: Sequence[Worker]) -> dict[str, Worker]:
+    """Give each organisation a worker, so that all workers have about the same number of examples.
+
+    An unknown size counts as the mean of the others.
+    """
+    usual = fmean([size for size in sizes.values() if size] or [1])
+    estimates = {name: size or usual for name, size in sizes.items()}
+    loads, chosen = dict.fromkeys(workers, 0.0), {}
+    for name in sorted(estimates, key=estimates.__getitem__, reverse=True):
         chosen[name] = worker = min(loads, key=loads.__getitem__)
-        loads[worker] += sizes[name]
+        loads[worker] += estimates[name]
     return chosen
 
 

@@ -43,7 +43,7 @@ from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
-from fabric_fl.sdk.worker_tensors import reduced_tensor
+from fabric_fl.sdk.worker_tensors import tensor_reduction
 
 _THREAD_LIMITS = ("OMP_NUM_THREADS", "OPENBLAS_NUM_THREADS", "MKL_NUM_THREADS", "TF_NUM_INTRAOP_THREADS")
 _TENSORFLOW_SETTINGS = {
@@ -236,7 +236,7 @@ class _Pickler(cloudpickle.Pickler):  # type: ignore[misc]
             # The worker cannot import it. All its copies there share one cache, as its users here do.
             key = _cached_functions.setdefault(item, next(_keys))
             return worker_process.cached_function, (key, item.__wrapped__, item.cache_parameters())
-        return reduced_tensor(item) or super().reducer_override(item)
+        return tensor_reduction(item) or super().reducer_override(item)
 
 
 class _ObjectPickler(_Pickler):

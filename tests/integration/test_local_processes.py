@@ -16,6 +16,7 @@ import pytest
 import fabric_fl as fl
 from fabric_fl.aggregation import WorkerError
 from fabric_fl.learning import TrainerError, describe_mlp
+from fabric_fl.learning.own_code.examples import count_without_reading
 from fabric_fl.learning.trainer import training_seed
 from fabric_fl.network import NetworkError
 from fabric_fl.sdk.worker_trainer import balanced
@@ -217,6 +218,22 @@ def test_a_loop_over_rounds_stays_in_this_process_without_a_warning(network, cap
 
 def test_workers_get_about_equal_numbers_of_examples():
     assert balanced({"a": 1, "b": 5, "c": 3, "d": 2}, "XY") == {"b": "X", "c": "Y", "d": "Y", "a": "X"}
+    assert sorted(balanced({"a": 100, "b": None, "c": None, "d": None}, "XY").values()) == list("XXYY")
+
+
+def test_data_are_counted_for_the_workers_only_if_that_neither_fails_nor_reads_them():
+    class Lazy:
+        def __len__(self):
+            raise AttributeError("use count()")
+
+    class Stream:
+        element_spec = None
+
+        def cardinality(self):
+            pytest.fail("the stream was read")
+
+    assert count_without_reading({"x": (np.ones(7), np.ones(7)), "y": np.ones(7)}) == 7
+    assert [count_without_reading(data) for data in (Lazy(), {"x": (Stream(),)}, "north.csv")] == [None] * 3
 
 
 @pytest.mark.parametrize("processes", [0, -1, 1.5, True, "2"])

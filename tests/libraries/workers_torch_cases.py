@@ -1,6 +1,5 @@
 """A worker process gets the tensors of the user's script, and the settings that it has given PyTorch and JAX."""
 
-import tracemalloc
 from contextlib import ExitStack, closing
 
 import jax
@@ -10,6 +9,7 @@ from torch.utils.data import DataLoader, SubsetRandomSampler, TensorDataset
 
 import fabric_fl as fl
 from fabric_fl.sdk.worker_settings import Settings
+from fabric_fl.sdk.worker_tensors import tensor_reduction
 from fabric_fl.sdk.workers import Worker
 
 
@@ -41,22 +41,22 @@ def worker():
         yield started
 
 
-def test_tensors_arrive_equal_aligned_and_writable(worker):
+def test_tensors_arrive_writable_and_with_their_values_layout_and_alignment(worker):
     whole = torch.randn(700, 1, 28, 28)
     marked = whole.clone()
     marked.unit = "mm"
     tensors = [
         *(whole, whole[100:600], whole[3:5], whole[5:5], whole[1, 0, 2, 3], whole[::2], whole.permute(0, 3, 2, 1)),
+        *(whole.flatten()[1001:], whole.flatten()[7:99], whole[..., :-1], whole[..., -1]),
         *(whole.to(memory_format=torch.channels_last), whole.bfloat16(), whole.long(), whole.repeat(2, 1, 1, 1) > 0),
         *(whole.cfloat().mul(1j).conj(), torch.nn.Parameter(whole.clone()), whole.clone().requires_grad_(), marked),
     ]
 
     def features(tensor):
-        return type(tensor), tensor.dtype, tensor.shape, tensor.stride(), tensor.requires_grad, vars(tensor)
+        memory = tensor.shape, tensor.stride(), tensor.data_ptr() % 64
+        return type(tensor), tensor.dtype, memory, tensor.requires_grad, vars(tensor)
 
     def doubled():
-        for tensor in tensors:
-            assert tensor.untyped_storage().data_ptr() % 64 == 0
         return [(features(tensor), tensor.detach().add_(tensor.detach().clone())) for tensor in tensors]
 
     for tensor, (seen, twice) in zip(tensors, worker.place(doubled).call("__call__"), strict=True):
@@ -65,17 +65,22 @@ def test_tensors_arrive_equal_aligned_and_writable(worker):
 
 
 def test_a_slice_is_sent_without_the_rest_of_its_tensor_and_without_a_copy(worker):
-    part = torch.ones(10_000, 1000)[:2000]
+    whole = torch.ones(10_000, 1000)
+    part, labels = whole[2000:4000], list(torch.arange(2000))
 
-    tracemalloc.start()
-    try:
-        placed = worker.place(lambda: part.untyped_storage().nbytes())
-        _, peak = tracemalloc.get_traced_memory()
-    finally:
-        tracemalloc.stop()
+    def sizes():
+        return part.untyped_storage().nbytes(), max(label.untyped_storage().nbytes() for label in labels)
 
-    assert placed.call("__call__") == part.nbytes
-    assert peak < part.nbytes / 4
+    assert worker.place(sizes).call("__call__") == (part.nbytes, 64)
+    assert tensor_reduction(part)[1][0].ctypes.data == part.data_ptr()
+    assert whole.untyped_storage().resizable()
+
+
+def test_large_tied_weights_stay_tied(worker):
+    net = torch.nn.Sequential(torch.nn.Linear(600, 600), torch.nn.Linear(600, 600))
+    net[1].weight = net[0].weight
+
+    assert worker.place(lambda: net[1].weight is net[0].weight and net[0].weight.requires_grad).call("__call__")
 
 
 def test_loaders_are_divided_among_workers_by_their_sizes_and_no_sampler_is_run_for_it():

@@ -111,8 +111,9 @@ def misnamed_creators(assignments: Sequence[Assignment], ledger: FLLedger) -> li
     The name is never resolved, because any member can take it. Nor does it make the file invalid, or a member could
     stop an organisation's jobs by registering under the MSP ID of a former or future member.
     """
-    unknown = {creator for entry in assignments for creator in entry.creators}
-    if not unknown or not (unknown := unknown.difference(member_ids(ledger))):
+    creators = {creator for entry in assignments for creator in entry.creators}
+    unknown = creators.difference(member_ids(ledger)) if creators else set()
+    if not unknown:
         return []
     participants = ledger.participants()
     unknown -= {participant.msp_id for participant in participants}

@@ -23,10 +23,10 @@ def count_examples(data: Any) -> int | None:
 
 
 def count_without_reading(data: Any) -> int | None:
-    """Return the number of examples; None if counting might read them, which could change their order."""
+    """Return the number of examples; None if counting fails or would read them, which could change their order."""
     try:
-        return None if isinstance(data, Mapping) else _count_if_divisible(data)  # A dict may hold any containers.
-    except (TypeError, NotImplementedError):  # `__len__` of a stream
+        return count_examples(data) if all(map(_is_divisible, _parts_of(data))) else None
+    except Exception:  # noqa: BLE001 - A container's own `__len__` may raise anything, and the count is only a hint.
         return None
 
 
@@ -63,8 +63,19 @@ def without_each_group(holdout: Any, groups: int) -> Iterator[Any]:
 
 
 def _count_if_divisible(data: Any) -> int | None:
-    can_split = CONTAINERS.library_of(data).can_split(data) and not hasattr(data, "element_spec")  # no tf.data.Dataset
-    return count_examples(data) if can_split else None
+    return count_examples(data) if _is_divisible(data) else None
+
+
+def _is_divisible(data: Any) -> bool:
+    return CONTAINERS.library_of(data).can_split(data) and not hasattr(data, "element_spec")  # no tf.data.Dataset
+
+
+def _parts_of(data: Any) -> Iterator[Any]:
+    if isinstance(data, tuple | Mapping):
+        for part in data.values() if isinstance(data, Mapping) else data:
+            yield from _parts_of(part)
+    else:
+        yield data
 
 
 def _example_bytes_in_chunks(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:

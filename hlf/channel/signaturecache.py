@@ -40,21 +40,19 @@ class SignatureCache:
 
     def verify(self, identity: Identity, message: bytes, signature: bytes) -> bool:
         """Return whether `signature` is the identity's valid signature of the message, caching successful checks."""
-        serialized = identity.serialize()
-        key = hashlib.sha256(
-            b"".join(len(each).to_bytes(8, "big") + each for each in (serialized, signature, message))
-        ).digest()
+        key = _key(identity, message, signature)
         with self._lock:
             if key in self._valid:
                 self._valid.move_to_end(key)
                 return True
         if not identity.verify(message, signature):
             return False
-        with self._lock:
-            self._valid[key] = None
-            if len(self._valid) > _CAPACITY:
-                self._valid.popitem(last=False)
+        self._add(key)
         return True
+
+    def add_own(self, identity: Identity, message: bytes, signature: bytes) -> None:
+        """Cache a signature that this process has just made with the identity's key, so that it is not verified."""
+        self._add(_key(identity, message, signature))
 
     def valid_identities(self, signed: Iterable[SignedData]) -> list[Identity]:
         """Return the distinct identities with valid signatures, ignoring invalid identities and signatures."""
@@ -68,3 +66,14 @@ class SignatureCache:
             if key not in identities and self.verify(identity, each.data, each.signature):
                 identities[key] = identity
         return list(identities.values())
+
+    def _add(self, key: bytes) -> None:
+        with self._lock:
+            self._valid[key] = None
+            if len(self._valid) > _CAPACITY:
+                self._valid.popitem(last=False)
+
+
+def _key(identity: Identity, message: bytes, signature: bytes) -> bytes:
+    parts = (identity.serialize(), signature, message)
+    return hashlib.sha256(b"".join(len(each).to_bytes(8, "big") + each for each in parts)).digest()

@@ -122,12 +122,15 @@ class Endorser:
         Args:
             signed: The signed proposal.
             simulation: The result of another endorser's run of the chaincode, to be signed instead of running it again.
+                That endorser has also checked the proposal, against the same ledger and configuration.
             evaluate: Whether only the chaincode's response is needed. No read/write set is built, and nothing is
                 signed.
 
         Raises:
             ProposalRefused: The proposal is malformed or a duplicate, or its signer is invalid or not authorised.
         """
+        if simulation is not None and not self._faults.active:
+            return self._build_proposal_response(self._ledger.channel_id, simulation), simulation
         proposal = self._unpack_or_refuse(signed)
         channel_id = proposal.channel_id
         if channel_id not in ("", self._ledger.channel_id):
@@ -164,9 +167,11 @@ class Endorser:
             return proposal_response_pb2.ProposalResponse(response=response)
         if self._faults.active:
             payload = self._faults.alter_endorsement(self.msp_id, payload)
+        endorsement = endorse(payload, self._signer)
+        self._signatures.add_own(self.identity, payload + endorsement.endorser, endorsement.signature)
         return proposal_response_pb2.ProposalResponse(
             version=1,
-            endorsement=endorse(payload, self._signer),
+            endorsement=endorsement,
             payload=payload,
             response=response,
             interest=self._chaincode_interest(simulation.namespaces),

@@ -179,6 +179,16 @@ def test_signatures_are_checked_and_each_identity_counted_once():
     assert signatures.valid_identities([wrong, signed(two)]) == [two.identity]
 
 
+def test_an_own_signature_is_accepted_unverified_only_for_its_identity_and_message():
+    one, two = ORGS[0].node.identity, ORGS[1].node.identity
+    signatures = SignatureCache(MSPS)
+    signatures.add_own(one, b"data", b"signature")
+
+    assert signatures.verify(one, b"data", b"signature")
+    for changed in ((two, b"data", b"signature"), (one, b"other", b"signature"), (one, b"data", b"other")):
+        assert not signatures.verify(*changed)
+
+
 @pytest.mark.parametrize("signers", [[], [*CLIENTS], [PEERS[0], ADMINS[0]], [PEERS[2], PEERS[1], ADMINS[0]], PEERS])
 def test_an_implicit_policy_counts_each_part_that_the_signers_satisfy(signers):
     rules = ["OR('Org1MSP.peer')", "AND('Org1MSP.peer', 'Org1MSP.admin')", "AND('Org2MSP.peer', 'Org3MSP.peer')"]

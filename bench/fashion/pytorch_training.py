@@ -1,7 +1,7 @@
 """The second job: an ordinary PyTorch script with a loader, batch normalisation, dropout and Adam.
 
-Flower's clients and own code in fabric-fl both use it, through the same functions as `keras_training`. Neither this
-script nor fabric-fl was tuned for the other. To keep it so, change nothing here because of a measurement.
+Flower's clients and own code in fabric-fl both use it, through the same functions as `keras_training`. This script was
+not tuned for either. To keep it so, change nothing here because of a measurement.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ _JOBS = {
   [`examples/fashion.py`](../examples/fashion.py). fabric-fl was tuned on this job.""",
     "PyTorch": f"""\
 - **With PyTorch,** they train a larger one for {PYTORCH_ROUNDS} rounds, with loaders, batch normalisation, dropout and
-  Adam. Nothing was tuned for this job.""",
+  Adam. Its script is not tuned, and fabric-fl has no setting for it.""",
 }
 _JOB_METHOD = """\
 All runs of a job get the same cores, split, first weights and settings. Each organisation holds out 5% of its images.

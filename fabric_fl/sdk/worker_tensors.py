@@ -20,7 +20,7 @@ def tensor_reduction(item: Any) -> tuple[Any, ...] | None:
         return None
     width, first = item.element_size(), item.storage_offset()
     last = first + sum((length - 1) * stride for length, stride in zip(item.shape, item.stride(), strict=True))
-    offset = first % (ALIGNMENT // width)  # A slice keeps its alignment.
+    offset = first % (ALIGNMENT // width)  # A slice stays as far from an aligned address as it was.
     content = _bytes_of(item.untyped_storage())[(first - offset) * width : (last + 1) * width]
     return _rebuild_tensor, (content, item.dtype, offset, item.shape, item.stride())
 

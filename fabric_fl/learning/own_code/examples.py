@@ -25,7 +25,7 @@ def count_examples(data: Any) -> int | None:
 def count_without_reading(data: Any) -> int | None:
     """Return the number of examples; None if counting fails or would read them, which could change their order."""
     try:
-        return count_examples(data) if all(map(_is_divisible, _parts_of(data))) else None
+        return count_examples(data) if _has_known_length(data) else None
     except Exception:  # noqa: BLE001 - A container's own `__len__` may raise anything, and the count is only a hint.
         return None
 
@@ -70,12 +70,10 @@ def _is_divisible(data: Any) -> bool:
     return CONTAINERS.library_of(data).can_split(data) and not hasattr(data, "element_spec")  # no tf.data.Dataset
 
 
-def _parts_of(data: Any) -> Iterator[Any]:
-    if isinstance(data, tuple | Mapping):
-        for part in data.values() if isinstance(data, Mapping) else data:
-            yield from _parts_of(part)
-    else:
-        yield data
+def _has_known_length(data: Any) -> bool:
+    if isinstance(data, Mapping):  # Other mappings, such as that of `np.load`, may read each value from a file.
+        return isinstance(data, dict) and all(map(_has_known_length, data.values()))
+    return all(map(_has_known_length, data)) if isinstance(data, tuple) else _is_divisible(data)
 
 
 def _example_bytes_in_chunks(columns: list[Any], count: int) -> Iterator[tuple[Array, Array]]:

@@ -54,11 +54,11 @@ class Gateway:
 
         return satisfied
 
-    def endorse(self, *organisations: str, speculate: bool = True) -> list[str]:
+    def endorse(self, *organisations: str, speculate: bool = True, signed=None) -> list[str]:
         """Return who endorsed."""
 
         async def run() -> list[str]:
-            endorsement = Endorsement(self.endorsers, proposed(), "Org1MSP", self.policy, once=self._once)
+            endorsement = Endorsement(self.endorsers, signed or proposed(), "Org1MSP", self.policy, once=self._once)
             if organisations:
                 await endorsement.collect_from(organisations)
             else:
@@ -239,3 +239,15 @@ def test_error_details_are_encoded_as_fabrics_clients_expect():
     (_, status) = metadata[0]
     assert status.startswith(b"\x08\x0a\x12\x04text")  # code 10, ABORTED; message
     assert gateway_pb2.ErrorDetail.DESCRIPTOR.full_name.encode() in status
+
+
+@pytest.mark.parametrize("named", [(), MSP_IDS])
+def test_with_execution_once_nobody_endorses_a_proposal_with_a_wrong_signature(trial, named):
+    gateway, signed = Gateway(trial, all_rules(put()), {CHAINCODE: ALL}, once=True), proposed()
+    signed.signature = proposed().signature
+
+    with pytest.raises(RpcError) as caught:
+        gateway.endorse(*named, signed=signed)
+
+    assert said(caught.value).keys() == set(named or ["Org1MSP"])
+    assert all("access denied" in message for message in said(caught.value).values())

@@ -13,7 +13,7 @@ FIGURES = TIME, PROCESSOR, TRANSACTIONS, COMMITS = "seconds", "processor seconds
 
 _PART = re.compile(r"scored round of (\d+) on (\w+), batch timeout (\d+) ms")
 _BY_ORGANISATIONS = """\
-## Cost by organisations
+## Cost of a round, by number of organisations
 
 All organisations train a tiny model with numpy, and at most seven validate and score, so nearly all of this cost is the
 protocol's. Processor time is that of all jobs and of the whole network. In production, each organisation bears its

@@ -78,8 +78,8 @@ def ten_members(weights: int = TEN_WEIGHTS, mbit: float = MBIT, times: int = TEN
             figures = ", ".join(f"{figure} {seconds:.1f} s" for figure, seconds in timed[-1].items())
             print(f"{row}, {turn + 1} of {times}: {figures}", file=sys.stderr, flush=True)
     note = (
-        f"The model has {4 * weights / 1e6:g} MB, and each line {mbit:g} Mbit/s each way. The times are medians of "
-        f"{times} runs, and Flower is flwr {version}."
+        f"The model's size is {4 * weights / 1e6:g} MB, and each line carries {mbit:g} Mbit/s in each direction. "
+        f"The times are medians of {times} runs, and Flower is flwr {version}."
     )
     measured = []
     for row, timed in runs.items():

@@ -18,6 +18,7 @@ from bench.pay.data import Examples
 from bench.pay.networks import Network
 from bench.pay.public_tables import TABLES, Division, Table, divide, load
 from bench.pay.rivals import normalised, rival_shares
+from bench.results import markdown_table
 from fabric_fl.reporting.score_findings import ScoreFindings, score_findings
 
 SEED, ROUNDS = 2027, 20
@@ -229,9 +230,7 @@ def _has_faulty_member(case: Case) -> bool:
 
 def markdown_table_lines(caption: str, headings: Sequence[str], rows: Iterable[Sequence[str]]) -> Iterator[str]:
     """Yield the lines of a caption and a Markdown table, with all columns but the first aligned on the right."""
-    yield from (caption, "", f"| {' | '.join(headings)} |", f"|---|{'--:|' * (len(headings) - 1)}")
-    yield from (f"| {' | '.join(row)} |" for row in rows)
-    yield ""
+    yield from (caption, "", *markdown_table(headings, rows).split("\n"), "")
 
 
 def _shapley_distance_row(rule: str, by_case: Mapping[str, Sequence[Paid]]) -> tuple[str, ...]:

@@ -19,7 +19,7 @@ _HEADLINE = """\
 Ten organisations train on Fashion-MNIST, on two cores. fabric-fl verifies and scores every round, on devnet unless a
 row says otherwise. Flower's simulation does the same training without that."""
 _WORKERS = """\
-A ratio of times varies by a tenth between runs.
+The time ratios vary by about 10% between runs.
 fabric-fl's worker processes have [settings](bench/README.md#whole-jobs-on-fashion-mnist) that speed up Keras, and that
 Flower's lack. [Measured](docs/measured.md) has the times and the method."""
 _JOB = """\
@@ -33,7 +33,7 @@ _JOBS = {
   [`examples/fashion.py`](../examples/fashion.py). fabric-fl was tuned on this job.""",
     "PyTorch": f"""\
 - **With PyTorch,** they train a larger one for {PYTORCH_ROUNDS} rounds, with loaders, batch normalisation, dropout and
-  Adam. The script is not tuned, but its profile has led to general improvements of fabric-fl's workers.""",
+  Adam. The script is not tuned, but profiling it led to general improvements in fabric-fl's worker processes.""",
 }
 _JOB_METHOD = """\
 All runs of a job get the same cores, split, first weights and settings. Each organisation holds out 5% of its images.

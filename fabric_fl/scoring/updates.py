@@ -144,7 +144,8 @@ class Held:
 def _mapped_matrix(rows: int, columns: int) -> Float32:
     """Return a matrix whose memory goes back to the system when it is freed.
 
-    Each round allocates one in a new thread, and malloc would keep a freed one for each thread's heap.
+    Each round allocates this matrix in a new thread. With `np.empty`, malloc would keep the freed memory in that
+    thread's heap, and a process has many such heaps.
     """
     memory = mmap.mmap(-1, max(1, 4 * rows * columns), access=mmap.ACCESS_COPY)
     with suppress(AttributeError, OSError):  # Like numpy, ask for huge pages where the system has them.

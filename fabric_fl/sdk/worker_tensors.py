@@ -20,7 +20,7 @@ def tensor_reduction(item: Any) -> tuple[Any, ...] | None:
         return None
     width, first = item.element_size(), item.storage_offset()
     last = first + sum((length - 1) * stride for length, stride in zip(item.shape, item.stride(), strict=True))
-    offset = first % (ALIGNMENT // width)  # A slice stays as far from an aligned address as it was.
+    offset = first % (ALIGNMENT // width)  # Begin at a multiple of 64 bytes, to keep a slice's alignment.
     content = _bytes_of(item.untyped_storage())[(first - offset) * width : (last + 1) * width]
     return _rebuild_tensor, (content, item.dtype, offset, item.shape, item.stride())
 
@@ -32,7 +32,10 @@ def _is_plain(tensor: Any) -> bool:
 
 
 def _bytes_of(storage: Any) -> Any:
-    """Return an array that shares a storage's memory. After `Tensor.numpy`, the storage could no longer grow."""
+    """Return an array that shares a storage's memory.
+
+    `Tensor.numpy` would do that, too, but PyTorch would then refuse to resize the user's tensor.
+    """
     interface = {"version": 3, "typestr": "|u1", "shape": (storage.nbytes(),), "data": (storage.data_ptr(), False)}
     return np.asarray(SimpleNamespace(__array_interface__=interface, storage=storage))
 
@@ -40,6 +43,6 @@ def _bytes_of(storage: Any) -> Any:
 def _rebuild_tensor(content: Any, dtype: Any, offset: int, shape: Any, strides: Any) -> Any:
     torch = sys.modules["torch"]  # Unpickling `dtype` has imported it.
     flat = torch.from_numpy(content)
-    if content.nbytes < CHUNK_BYTES:  # It was within the pickle, and so is not aligned.
+    if content.nbytes < CHUNK_BYTES:  # Only larger arrays are received into aligned buffers.
         flat = flat.clone()
     return torch.empty(0, dtype=dtype, device="cpu").set_(flat.untyped_storage(), offset, shape, strides)

@@ -16,6 +16,7 @@ from waiting import wait_for
 from fabric_fl.ledger.mirror import Mirror, cached_ledger
 from fabric_fl.ledger.mirror.cached_ledger import SharedCopy, followed_ledger
 from fl_chaincode.caller import Caller
+from fl_chaincode.records import Model
 from fl_chaincode.training.status import common_status
 from hlf.gateway import Network
 from hlf.gateway.retry import RetryingContract
@@ -46,6 +47,19 @@ def asked(monkeypatch):
 
     monkeypatch.setattr(RetryingContract, "evaluate", counted)
     return questions
+
+
+@pytest.fixture
+def queries(monkeypatch):
+    """The contract functions of all queries that reach a peer."""
+    names, evaluate = [], RetryingContract.evaluate
+
+    def noted(contract, name, /, *args):
+        names.append(name)
+        return evaluate(contract, name, *args)
+
+    monkeypatch.setattr(RetryingContract, "evaluate", noted)
+    return names
 
 
 @contextmanager
@@ -155,6 +169,36 @@ def test_the_peer_answers_if_the_copy_is_ahead_of_a_restored_ledger(tasks, task,
         connection.execute("UPDATE meta SET value = value + 1000 WHERE name = 'height'")
     with following(tasks, mirror) as ledger:
         assert not any(is_answered_by_the_copy(ledger, task, asked) for _ in range(5))
+
+
+def test_records_as_of_a_status_come_from_the_copy_that_gave_it(tasks, task, asked, queries, tmp_path):
+    tasks.finish(task)
+    at_peer = list(tasks.ledgers[FIRST].records(Model, {"task": task}))
+    with following(tasks, Mirror(tmp_path / "copy")) as ledger:
+        assert ledger.as_of_status() is ledger
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        queries.clear()
+        assert list(ledger.as_of_status().records(Model, {"task": task})) == at_peer
+    assert len(at_peer) > 1
+    assert queries == []
+
+
+@pytest.mark.parametrize(
+    "damage",
+    ["UPDATE meta SET value = 1 WHERE name = 'height'", "DELETE FROM record", "DROP TABLE record"],
+    ids=["rebuilt", "without the record", "unreadable"],
+)
+def test_the_peer_gives_the_records_if_the_copy_has_changed_since_the_status(
+    tasks, task, asked, queries, tmp_path, damage
+):
+    mirror, at_peer = Mirror(tmp_path / "copy"), tasks.ledgers[FIRST].stored(Model, task, 0)
+    with following(tasks, mirror) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        with closing(sqlite3.connect(mirror.path, isolation_level=None, timeout=30)) as connection:
+            connection.execute(damage)
+        queries.clear()
+        assert ledger.as_of_status().stored(Model, task, 0) == at_peer
+    assert queries == ["records:Read"]
 
 
 def test_a_task_ends_also_where_no_copy_can_be_written_and_nothing_is_logged(tasks, task, caplog):

@@ -100,7 +100,7 @@ class ContractCalls:
         self.outage_ended = -math.inf
         self._unanswered_since: float | None = None
         self._is_tolerant = False
-        self._origin: ContractCalls | None = None  # In a `tolerant` copy: the original, which records outages for both.
+        self._origin: ContractCalls | None = None  # In a derived client: the original, which records outages for both.
 
     def tolerant(self) -> Self:
         """Return a client for lists and histories, which omits the fields that a newer contract has added to records.

@@ -20,7 +20,8 @@ def tensor_reduction(item: Any) -> tuple[Any, ...] | None:
         return None
     width, first = item.element_size(), item.storage_offset()
     last = first + sum((length - 1) * stride for length, stride in zip(item.shape, item.stride(), strict=True))
-    offset = first % (ALIGNMENT // width)  # Begin at a multiple of 64 bytes, to keep a slice's alignment.
+    # The content begins at a multiple of `ALIGNMENT`, so a slice keeps its alignment.
+    offset = first % (ALIGNMENT // width)
     content = _bytes_of(item.untyped_storage())[(first - offset) * width : (last + 1) * width]
     return _rebuild_tensor, (content, item.dtype, offset, item.shape, item.stride())
 

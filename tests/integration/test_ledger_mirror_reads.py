@@ -148,6 +148,7 @@ def test_the_peer_answers_if_the_copy_has_stopped(tasks, task, asked, tmp_path):
             send(ledger, task)
             assert ledger.status(task).submitted == (FIRST,)
             assert asked
+            assert ledger.as_of_status() is ledger
         wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
 
 
@@ -183,12 +184,19 @@ def test_records_as_of_a_status_come_from_the_copy_that_gave_it(tasks, task, ask
     assert queries == []
 
 
+def test_jobs_read_the_records_for_their_problem_notices_from_the_copy(tasks, monkeypatch):
+    read, evaluate = [], cached_ledger._CopyQueries.evaluate
+    monkeypatch.setattr(cached_ledger._CopyQueries, "evaluate", lambda *call: read.append(call[1:]) or evaluate(*call))
+    tasks.finish(tasks.create("watched", sending="sealed", rounds=3))
+    assert {("records:Read", Model.key_of("watched", j)) for j in (1, 2, 3)} & set(read)
+
+
 @pytest.mark.parametrize(
     "damage",
     ["UPDATE meta SET value = 1 WHERE name = 'height'", "DELETE FROM record", "DROP TABLE record"],
-    ids=["rebuilt", "without the record", "unreadable"],
+    ids=["rebuilt", "query rejected", "unreadable"],
 )
-def test_the_peer_gives_the_records_if_the_copy_has_changed_since_the_status(
+def test_the_peer_gives_a_record_if_the_copy_has_changed_since_the_status(
     tasks, task, asked, queries, tmp_path, damage
 ):
     mirror, at_peer = Mirror(tmp_path / "copy"), tasks.ledgers[FIRST].stored(Model, task, 0)

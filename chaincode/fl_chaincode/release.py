@@ -1,6 +1,6 @@
 """The identity of the installed contract code (the rules): its release and the digest of its source.
 
-Both go into the version of the chaincode's definition, such as ``0.5.0+15550f94…``, so Fabric counts only approvals
+Both go into the version of the chaincode's definition, such as ``0.6.0+15550f94…``, so Fabric counts only approvals
 of the same code.
 """
 
@@ -9,7 +9,7 @@ import importlib.util
 import re
 from pathlib import Path
 
-RELEASE = "0.5.0"
+RELEASE = "0.6.0"
 """The release of fabric-fl in which the rules last changed. `network up` upgrades only to a later one."""
 VERSION = re.compile(r"(?P<release>[0-9]+(\.[0-9]+)*)\+(?P<digest>[0-9a-f]{32})")
 _PACKAGES = ("fl_chaincode", "hlf.chaincode")
@@ -42,5 +42,5 @@ def version_of(digest: str) -> str:
 
 
 def version_in(package_id: str) -> str:
-    """Return the version in a chaincode package's label or ID, such as ``fl_0.5.0+15550f94…:8a1c…``."""
+    """Return the version in a chaincode package's label or ID, such as ``fl_0.6.0+15550f94…:8a1c…``."""
     return package_id.partition(":")[0].rpartition("_")[2]

@@ -163,7 +163,7 @@ def test_the_compatibility_check_detects_breaking_changes():
 
 
 def test_changed_rules_have_a_later_release_than_the_last_released_ones():
-    released, digest = (0, 4, 0), "c16b45ee0b343d8fc98b553d3c5e1197b4b108331ba54f29c0673b6614371b75"
+    released, digest = (0, 5, 0), "dfe2c7d392808b889a2efea95ea5486aa33477fc38921295d7466cdac40b03f9"
     now, package = (tuple(map(int, text.split("."))) for text in (RELEASE, importlib.metadata.version("fabric-fl")))
 
     assert released <= now <= package

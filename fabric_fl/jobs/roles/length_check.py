@@ -1,4 +1,4 @@
-"""Give a validator's aggregation the task's guard or, in a plain task without one, a guard that only measures."""
+"""Measure the updates of a plain task that has no guard, so that a validator can report overlong ones."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from fl_chaincode.specification import GUARD_RULE, GuardSpec
 
 
 class LengthCheck:
-    """Adds the guard to each round's aggregation and, in a task without one, reports overlong updates itself.
+    """Reports overlong updates in a plain task without a guard, by adding a guard that only measures.
 
     Without a guard, the ledger has no usual length, so this job remembers its own from the round in which it started.
     """
@@ -23,13 +23,11 @@ class LengthCheck:
         self._is_advisory = task.guard is None and task.masking is None and kind_of(task.model.kind).is_trained
         self._found: dict[int, Lengths] = {}  # by the model's number
 
-    def with_guard(self, inputs: RoundInputs, round_: Round) -> RoundInputs:
-        """Return a round's inputs with the guard, and with what it has found in earlier rounds."""
-        context, task = self._context, self._context.task
-        if task.guard is not None:
-            return replace(inputs, guard=task.guard, lengths=context.models.record(round_.j - 1).lengths)
+    def with_advisory_guard(self, inputs: RoundInputs, round_: Round) -> RoundInputs:
+        """Return a round's inputs with a guard that only measures; unchanged unless the task needs one."""
         if not self._is_advisory:
             return inputs
+        context = self._context
         statistics = context.statistics_in(context.models.layout(round_.j - 1).names)
         earlier = [j for j in self._found if j < round_.j]
         before = self._found[max(earlier)] if earlier else None

@@ -1,7 +1,7 @@
 """Draft a task that continues training from an earlier task's newest model, or that repeats its analysis.
 
-The new task may have other trainers. In a specification, `k` is the number of trainers per round, `q` the validators'
-quorum, and `sponsor` the creator, which the contract fills in. `head.j` is the number of models committed so far.
+The new task may have other trainers. In a specification, `k` is the number of trainers per round, and `q` the
+validators' quorum. `head.j` is the number of models committed so far.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, next_groups
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
+from fabric_fl.tasks.inheritance import inheritable_fields
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Lengths, Task
 from fl_chaincode.specification import narrow_bits
@@ -63,7 +64,7 @@ def next_task(
     validators = [validator for validator in task.validators if validator not in without]
     if not trainers or not validators:
         raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
-    spec: dict[str, Any] = task.to_json()
+    spec = inheritable_fields(task)
     left = max(1, task.rounds - head.j)
     spec |= {
         "id": name,
@@ -76,7 +77,6 @@ def next_task(
         "budget": task.budget * left // task.rounds,
         "model": {**spec["model"], "initial": head.model, "size": len(newest)},
     }
-    del spec["sponsor"]
     if task.masking is not None and plain:
         del spec["masking"]
         spec |= {"bits": narrow_bits(is_masked=False)} if task.bits else {}
@@ -125,7 +125,7 @@ def _repeat_analysis(
             remedy="Name others: --with ORG.",
         )
     model, blob = again(task, len(trainers)).encoded()
-    spec: dict[str, Any] = task.to_json()
+    spec = inheritable_fields(task)
     spec |= {
         "id": name,
         "trainers": trainers,
@@ -136,7 +136,6 @@ def _repeat_analysis(
         "model": model,
         "series": task.series or task.id,  # The ID of the first analysis, which all its repetitions share.
     }
-    del spec["sponsor"]
     return TaskDraft(spec, blob)
 
 

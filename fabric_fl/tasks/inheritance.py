@@ -1,4 +1,7 @@
-"""Copy an earlier task's settings, except its reward budget, to a new task that continues from its model."""
+"""Decide which fields of an earlier task pass to a task that continues it.
+
+A field passes on unless a list below names it, so that a new one cannot be lost.
+"""
 
 from __future__ import annotations
 
@@ -10,14 +13,19 @@ from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import SETTINGS, narrow_bits
 
-# These fields are inherited unless the new task sets them or turns them off. `worth` is the ledger's name of `benefit`.
-_ALWAYS = (
-    *("rounds", "patience_s", "max_examples", "purpose", "privacy", "metrics", "worst", "worth", "seed", "own"),
-    *("training", "server", "aggregation", "quantisation", "scoring", "stop", "masking", "config"),
-)
+_NEVER = ("id", "sponsor")
+_OF_THE_SAME_WORK = ("schema", "trainers", "model", "data", "budget", "crossing", "series")
+"""Fields that only `task next` copies. A task that starts `from` a model has its own, or gets them with the model."""
+_DEPENDENT = ("validators", "q", "k", "min_updates", "horizon_rounds", "start", "sending", "bits", "guard")
+"""Fields that must suit the new task's other fields; see `inherit_fields` and, for the guard, guard_choice.py."""
 _CHOICES = {"server": "step", "aggregation": "rule", "scoring": "rule", "stop": "metric"}
 """For each nested field, the setting that selects an option. Its other settings depend on that option."""
 _OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}  # What depends on each choice.
+
+
+def inheritable_fields(earlier: Task) -> dict[str, Any]:
+    """Return all fields of a task that can pass to one that continues it, as the ledger has them."""
+    return {name: value for name, value in earlier.to_json().items() if name not in _NEVER}
 
 
 def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
@@ -31,9 +39,9 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
         given: The new task's fields, as the ledger has them.
         turned_off: Fields that the new task must not have.
     """
-    record = earlier.to_json()
+    record = inheritable_fields(earlier)
     changed = {*given, *turned_off}
-    names = [*_ALWAYS]
+    names = [name for name in record if name not in (*_OF_THE_SAME_WORK, *_DEPENDENT)]
     if "privacy" in given and earlier.privacy is None:  # An inherited norm limit would leave no room for noise.
         names.remove("aggregation")
     if "masking" not in changed:

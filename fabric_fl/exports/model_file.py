@@ -19,7 +19,9 @@ from fabric_fl.learning.models.array_files import (
     SAFETENSORS,
     Readers,
     add_metadata,
+    open_archive,
     open_member,
+    read_json,
     read_npz,
     read_safetensors,
 )
@@ -102,9 +104,7 @@ def open_model_file(path: Path) -> Iterator[ModelFile]:
                 arrays, metadata = read_safetensors(file)
                 yield ModelFile(arrays, _label_with_proof(metadata, path))
                 return
-            if file.read(4) != b"PK\x03\x04":  # `np.load` would read what comes before the archive.
-                raise ValueError("it is not a ZIP archive")
-            archive = stack.enter_context(zipfile.ZipFile(file))
+            archive = stack.enter_context(open_archive(file))
             label = _label_with_proof(json.loads(archive.comment) if archive.comment.startswith(b"{") else {}, path)
             if path.suffix == NPZ:
                 yield ModelFile(read_npz(archive), label, is_ordered=True)
@@ -123,4 +123,4 @@ def _label_with_proof(label: dict[str, Any], path: Path) -> dict[str, Any]:
         text = file.read(2 * PROOF_LIMIT)  # JSON escapes the proof's quotation marks.
     if not text.startswith("{"):
         raise ValueError(f"{proof_beside(path).name} is not a JSON object")
-    return {**json.loads(text), **label}
+    return {**read_json(text), **label}

@@ -16,7 +16,9 @@ import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives.serialization import Encoding
 from devnet_ledgers import organizations
+from fabric_protos.common import common_pb2
 from fabric_protos.gateway import gateway_pb2
+from fabric_protos.peer import proposal_pb2
 from safetensors import safe_open
 from safetensors.numpy import load_file, save_file
 
@@ -262,11 +264,72 @@ def test_the_answer_to_another_query_is_no_receipt(network, saved):
         assert "something other than a model's record" in failure(forged)
 
 
-def test_given_roots_are_confirmed_and_an_unknown_member_fails(network, saved, tmp_path):
+@pytest.mark.parametrize("peers_read", ["the last name", "the first name"])
+def test_a_query_with_a_second_channels_name_between_its_headers_is_no_receipt(network, saved, peers_read):
+    query = protoutil.unpack_proposal(receipt_of(saved).proposal)
+    named = common_pb2.ChannelHeader.FromString(query.header.channel_header)
+    named.channel_id, second = ("production", "fl") if peers_read == "the last name" else ("fl", "production")
+    first, between = named.SerializeToString(), common_pb2.ChannelHeader(channel_id=second).SerializeToString()
+    signer = query.header.signature_header
+    headers = [
+        common_pb2.Header(channel_header=first + between, signature_header=signer),
+        common_pb2.Header(channel_header=first, signature_header=between + signer),
+    ]
+    sent, shown = (
+        proposal_pb2.Proposal(header=header.SerializeToString(), payload=query.proposal.payload).SerializeToString()
+        for header in (headers if peers_read == "the last name" else reversed(headers))
+    )
+    proposed = gateway_pb2.ProposedTransaction(transaction_id=query.tx_id, proposal={"proposal_bytes": sent})
+    with connect(ConnectionProfile.load(network["North"].profile)) as gateway:
+        answers = receipts._ask_each(gateway.new_proposal(proposed.SerializeToString()), receipt_of(saved).roots)[0]
+    signed = tuple((each.endorser, each.signature) for answer in answers.values() for each in answer.endorsements)
+    (response,) = {answer.response_payload_bytes for answer in answers.values()}
+
+    forged = with_receipt(saved, proposal=shown, response=response, endorsements=signed)
+
+    assert protoutil.unpack_proposal(shown).channel_id == "production"
+    assert protoutil.unpack_proposal(shown).hash in response
+    assert "something other than a model's record" in failure(forged)
+
+
+def test_given_roots_are_confirmed(network, saved, tmp_path):
     done = run("models", "verify", saved, "--roots", roots_of(network, tmp_path / "all"))
 
-    assert (done.exit_code, "unconfirmed" in done.stdout) == (0, False)
-    assert "Org3MSP is not among those" in failure(saved, "--roots", roots_of(network, tmp_path / "two", NAMES[:2]))
+    assert (done.exit_code, "unconfirmed" in done.stdout, "may have left" in done.stdout) == (0, False, False)
+
+
+def test_a_member_without_a_given_root_is_named_and_not_counted(network, saved, tmp_path):
+    signers = list(receipt_of(saved).check().signers)[:2]  # A third peer may have been too slow.
+    staying = [name for name in NAMES if network[name].msp_id in signers]
+    (left,) = {me.msp_id for me in network.values()} - set(signers)
+    roots = roots_of(network, tmp_path / "two", staying)
+
+    verdict = json.loads(run("models", "verify", saved, "--roots", roots, "--json").stdout)
+
+    assert (verdict["holds"], verdict["signed_by"], verdict["members_without_root"]) == (True, signers, [left])
+    assert f"{left}, which may have left" in run("models", "verify", saved, "--roots", roots).stdout
+    assert "are not among those" in failure(saved, "--roots", roots_of(network, tmp_path / "one", staying[:1]))
+
+
+def test_a_file_holds_after_a_member_was_replaced_but_not_once_its_signers_are_a_minority(saved):
+    staying, joined = list(receipt_of(saved).check().signers.values())[:2], [o.ca.certificate for o in organizations()]
+
+    assert verify_model(saved, [*staying, joined[0]]).failure == ""
+    assert "If members have joined since" in verify_model(saved, [*staying, *joined[:2]]).failure
+
+
+def test_a_signer_is_not_confirmed_by_another_root_that_the_receipt_lists_for_its_member(network, saved, tmp_path):
+    receipt, roots, strangers = receipt_of(saved), roots_of(network, tmp_path / "all"), organizations()[:3]
+    signed = [protoutil.endorse(receipt.response, each.node) for each in strangers]
+    own = {each.msp_id: each.ca.certificate.public_bytes(Encoding.PEM).decode() for each in strangers}
+
+    forged = with_receipt(
+        saved,
+        roots={msp_id: pem + own[msp_id] for msp_id, pem in receipt.roots.items()},
+        endorsements=tuple((each.endorser, each.signature) for each in signed),
+    )
+
+    assert "Org1MSP, Org2MSP and Org3MSP are not among those" in failure(forged, "--roots", roots)
 
 
 def test_a_member_that_leaves_out_the_others_is_no_majority_of_the_given_roots(network, saved, tmp_path):

@@ -7,25 +7,36 @@ References:
 from __future__ import annotations
 
 import json
+import re
 import shutil
 import zipfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from math import prod
 from pathlib import Path
-from typing import IO, Any
+from typing import IO, Any, Literal
 
 import numpy as np
 
 from fabric_fl.aggregation.header import HEADER_LIMIT
-from fabric_fl.aggregation.tensors import Array
+from fabric_fl.aggregation.tensors import MAX_TENSORS, Array
 
 SAFETENSORS, NPZ = ".safetensors", ".npz"
 
 Readers = dict[str, Callable[[], Array | None]]
 """By name, a function that reads an array of a file. It returns None for a type that numpy lacks, such as bfloat16."""
 
+# A file may come from anyone, so these limits bound the time and the memory that its description takes.
+MAX_HEADER_BYTES = 24_000_000
+MAX_JSON_VALUES = 1_200_000
+MAX_DIRECTORY_BYTES = 2_000_000  # of a ZIP archive, which needs about 100 bytes for each array
+_MAX_RANK = 32  # as in numpy 1
+
 _METADATA = "__metadata__"
+_NPY_HEADER = re.compile(
+    rb"\{'descr': '([<>|][biufcSUV]\d{1,9})', 'fortran_order': (True|False), 'shape': \(([\d, ]{0,200})\), \} *\n"
+)
 _DTYPES = {f"{kind.upper()}{8 * size}": np.dtype(f"<{kind}{size}") for kind in "iu" for size in (1, 2, 4, 8)}
 _DTYPES |= {"F16": np.dtype("<f2"), "F32": np.dtype("<f4"), "F64": np.dtype("<f8"), "C64": np.dtype("<c8")}
 _DTYPES |= {"BOOL": np.dtype(bool)}
@@ -55,7 +66,7 @@ def add_metadata(path: Path, metadata: Mapping[str, str]) -> None:
     copy = path.with_name(f".{path.name}.part")
     try:
         with path.open("rb") as source, copy.open("wb") as target:
-            header = _read_header(source)
+            header = json.loads(_header_text(source, HEADER_LIMIT))
             # Transformers 4 rejects a file that has metadata but no `format`.
             header[_METADATA] = {"format": "pt", **header.get(_METADATA, {}), **metadata}
             target.write(_encode_header(header))
@@ -69,18 +80,19 @@ def read_safetensors(file: IO[bytes]) -> tuple[Readers, dict[str, Any]]:
     """Return the arrays and the metadata of an open safetensors file.
 
     Raises:
-        ValueError: The file is not in that format. Its arrays' readers raise this, too.
+        ValueError: The file is not in that format, or exceeds a limit. Its arrays' readers raise this, too.
     """
-    header = _read_header(file)
+    header = read_json(_header_text(file, MAX_HEADER_BYTES))
     start, metadata = file.tell(), header.pop(_METADATA, None) or {}
     size = file.seek(0, 2) - start
+    _require_room([_length(entry) for entry in header.values()], size)
 
     def read(name: str) -> Array | None:
         match header[name]:
             case {"dtype": str(kind), "shape": [*shape], "data_offsets": [int(first), int(last)]}:
                 if kind not in _DTYPES:
                     return None
-                is_shape = all(type(length) is int and length >= 0 for length in shape)
+                is_shape = len(shape) <= _MAX_RANK and all(type(each) is int and 0 <= each < 2**63 for each in shape)
                 if is_shape and 0 <= first <= last <= size and last - first == prod(shape) * _DTYPES[kind].itemsize:
                     file.seek(start + first)
                     return np.frombuffer(file.read(last - first), _DTYPES[kind]).reshape(shape)
@@ -99,18 +111,84 @@ def read_npz(archive: zipfile.ZipFile) -> Readers:
     """
 
     def read(member: zipfile.ZipInfo) -> Array:
-        with open_member(archive, member.filename) as file:
-            array: Array = np.lib.format.read_array(file, allow_pickle=False)  # type: ignore[no-untyped-call, unused-ignore]
-            return array
+        with _open_stored(archive, member) as file:
+            return _read_npy(file, member.filename)
 
     return _unique([(member.filename.removesuffix(".npy"), partial(read, member)) for member in archive.infolist()])
 
 
+def open_archive(file: IO[bytes]) -> zipfile.ZipFile:
+    """Open a ZIP archive for reading; raise ValueError or `BadZipFile` if it is none, or exceeds a limit."""
+    if file.read(4) != b"PK\x03\x04":  # `np.load` would read what comes before the archive.
+        raise ValueError("it is not a ZIP archive")
+    reader = _DirectoryReader(file)
+    archive = zipfile.ZipFile(reader)
+    reader.is_directory_read = True
+    _require_room([member.compress_size for member in archive.infolist()], file.seek(0, 2))
+    return archive
+
+
 def open_member(archive: zipfile.ZipFile, name: str) -> IO[bytes]:
     """Open a file in a ZIP archive; raise ValueError if it is compressed, because it could then be of any size."""
-    if archive.namelist().count(name) != 1 or archive.getinfo(name).compress_type != zipfile.ZIP_STORED:
-        raise ValueError(f"it does not hold {name} once and uncompressed")
-    return archive.open(name)
+    if archive.namelist().count(name) != 1:
+        raise ValueError(f"it does not hold {name} exactly once")
+    return _open_stored(archive, archive.getinfo(name))
+
+
+def read_json(text: str) -> Any:
+    """Parse JSON from an unknown source; raise ValueError if it is malformed, repeats a name or has too many values."""
+    if sum(map(text.count, ",[{")) > MAX_JSON_VALUES:
+        raise ValueError(f"it has more than {MAX_JSON_VALUES:,} values in JSON")
+    return json.loads(text, object_pairs_hook=_unique)
+
+
+class _DirectoryReader:
+    """A file for `ZipFile`, which reads an archive's directory in one piece and has no limit for it."""
+
+    def __init__(self, file: IO[bytes]) -> None:
+        self._file, self.is_directory_read = file, False
+        self.seek, self.tell, self.seekable = file.seek, file.tell, file.seekable
+
+    def read(self, size: int = -1, /) -> bytes:
+        if size > MAX_DIRECTORY_BYTES and not self.is_directory_read:
+            raise ValueError(f"its list of contents is longer than {MAX_DIRECTORY_BYTES:,} bytes")
+        return self._file.read(size)
+
+
+def _open_stored(archive: zipfile.ZipFile, member: zipfile.ZipInfo) -> IO[bytes]:
+    if member.compress_type != zipfile.ZIP_STORED or member.file_size != member.compress_size:
+        raise ValueError(f"it holds {member.filename} compressed")
+    return archive.open(member)
+
+
+def _read_npy(file: IO[bytes], name: str) -> Array:
+    """Read an array as `np.save` writes it. numpy's own reader evaluates the header as Python, which can be slow."""
+    start = file.read(10)
+    if start[:8] == b"\x93NUMPY\x01\x00" and (
+        match := _NPY_HEADER.fullmatch(file.read(int.from_bytes(start[8:], "little")))
+    ):
+        with suppress(TypeError, ValueError):
+            shape = tuple(map(int, match[3].replace(b",", b" ").split()))
+            if f"({match[3].decode()})" == str(shape):
+                order: Literal["C", "F"] = "F" if match[2] == b"True" else "C"
+                return np.frombuffer(file.read(), match[1].decode()).reshape(shape, order=order)
+    raise ValueError(f"the array {name.removesuffix('.npy')} does not fit its description")
+
+
+def _length(entry: Any) -> int:
+    """Return the bytes that an entry of a safetensors header claims; 0 if it is malformed."""
+    match entry:
+        case {"data_offsets": [int(first), int(last)]}:
+            return max(0, last - first)
+    return 0
+
+
+def _require_room(lengths: Sequence[int], size: int) -> None:
+    """Raise ValueError for too many arrays, or for arrays that share bytes, which would be read again and again."""
+    if len(lengths) > MAX_TENSORS:
+        raise ValueError(f"it has more than {MAX_TENSORS:,} arrays")
+    if sum(lengths) > size:
+        raise ValueError("it is cut short, or its arrays overlap")
 
 
 def _encode_header(header: Mapping[str, Any]) -> bytes:
@@ -119,12 +197,11 @@ def _encode_header(header: Mapping[str, Any]) -> bytes:
     return len(text).to_bytes(8, "little") + text
 
 
-def _read_header(file: IO[bytes]) -> dict[str, Any]:
+def _header_text(file: IO[bytes], limit: int) -> str:
     length = int.from_bytes(file.read(8), "little")
-    if length > HEADER_LIMIT or not (text := file.read(length)).startswith(b"{"):
-        raise ValueError("it has no header of safetensors")
-    header: dict[str, Any] = json.loads(text, object_pairs_hook=_unique)
-    return header
+    if length > limit or not (text := file.read(length)).startswith(b"{"):
+        raise ValueError(f"it has no header of safetensors, or one of more than {limit:,} bytes")
+    return text.decode()
 
 
 def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:

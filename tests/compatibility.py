@@ -215,6 +215,7 @@ def table(record: dict[str, Any]) -> str:
             "",
             *([*failures, ""] if failures else []),
             which_contract(runs, rules_digest()),
+            *filter(None, map(skips, runs)),
             "[docs/compatibility.json](docs/compatibility.json) has each check;",
             "[where the engines differ](docs/devnet.md#what-is-different) is written down.",
             "",
@@ -228,6 +229,15 @@ def which_contract(runs: list[dict[str, Any]], present: str) -> str:
     if not earlier:
         return "These runs tested the present contract."
     return f"On Fabric {' and '.join(earlier)}, an earlier version of the contract was tested."
+
+
+def skips(run: dict[str, Any]) -> str:
+    """Return the README's sentence about the checks that a run has skipped; nothing if it skipped none."""
+    counts = [each.get("skipped", 0) for each in run["summary"].values()]
+    if not any(counts):
+        return ""
+    total = sum(sum(each.values()) for each in run["summary"].values())
+    return f"The run on {run['versions']['Hyperledger Fabric']} skipped {sum(counts)} of its {total} checks."
 
 
 def said(run: dict[str, Any]) -> list[str]:

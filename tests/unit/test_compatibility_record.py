@@ -141,6 +141,15 @@ def test_the_table_names_each_version_and_says_no_more_where_all_passed():
     assert "- Fabric 2.5.16" not in said
 
 
+def test_the_table_counts_skipped_checks_although_none_has_failed():
+    def table(**outcomes):
+        run = a_run(summary={"a": outcomes, "b": {"passed": 1}}, digests={}, checks=[])
+        return compatibility.table({"runs": {"3.1": run}})
+
+    assert "The run on 3.1.5 skipped 17 of its 21 checks." in table(passed=3, skipped=17)
+    assert "skipped" not in table(passed=3)
+
+
 def test_a_readme_without_marks_is_refused():
     with pytest.raises(ValueError, match="no marks"):
         compatibility.with_table("# fabric-fl", "table")

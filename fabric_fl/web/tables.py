@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
@@ -17,11 +16,6 @@ from fabric_fl.data.labels import as_words
 from fabric_fl.data.participant_flow import ROUNDING, Flow
 from fabric_fl.ledger.display_names import capitalised, listed
 
-# `typeset` allows no line break within a number or interval, before a per cent sign, or around = and <.
-_UNBROKEN = re.compile(r"[-\d][^a-z]*( to [^a-z]*)?")
-_SIGNS = re.compile(r"(?<=\d) (?=%)|(?<=\S) (?=[=<] ?\d)|(?<=[=<]) (?=\d)")
-_PERCENT = re.compile(r"(?<=\d)%")
-_NO_BREAK = "\N{NO-BREAK SPACE}"
 _NOTHING = "\N{EN DASH}"
 
 
@@ -55,12 +49,6 @@ class Table:
     def to_csv(self) -> str:
         """Return the table as CSV text, with a byte order mark for Excel."""
         return "\ufeff" + "".join(csv_line(*row) for row in self.cells)  # tells Excel that it is UTF-8
-
-
-def typeset(text: str) -> str:
-    """Prepare a table cell's text for print: replace underscores by spaces, and keep numbers on one line."""
-    text = _PERCENT.sub(" %", text.replace("_", " "))
-    return text.replace(" ", _NO_BREAK) if _UNBROKEN.fullmatch(text) else _SIGNS.sub(_NO_BREAK, text)
 
 
 def people_tables(report: Report) -> Iterator[Table]:

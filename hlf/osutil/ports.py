@@ -23,6 +23,9 @@ _RANGE = range(15_000, 32_000)
 # Minimum lifetime of a reservation, long enough for the servers of a command that has exited to start listening.
 _RESERVED_S = 60.0
 
+RESERVATIONS = "ports.json"
+"""The name of the file in `private_directory` that lists the reserved ports."""
+
 
 def is_free(host: str, port: int) -> bool:
     """Return whether a server could listen on this host and port. Another machine's address counts as free."""
@@ -119,7 +122,7 @@ def _reservations() -> Iterator[dict[int, tuple[int, float]]]:
 
     Expired reservations are dropped. Changes to the dict are written to the file when the context exits.
     """
-    with (private_directory() / "ports.json").open("a+") as file:
+    with (private_directory() / RESERVATIONS).open("a+") as file:
         portability.lock(file, wait=True)
         file.seek(0)
         written = file.read()

@@ -177,6 +177,22 @@ class Unsettled(Answer):
     settle_votes: tuple[str, ...]
 
 
+class ModelDescription(TypedDict):
+    """The fields of a task that decide what its weights compute. `architecture` and `data` are SHA-256 digests."""
+
+    kind: str
+    loss: str
+    architecture: str
+    data: str
+
+
+class ModelOrigin(TypedDict):
+    """The response of models:Origin: a model's record and its description, without the rest of its task."""
+
+    model: Model
+    description: ModelDescription
+
+
 class Cancelling(TypedDict):
     """The organisations that have asked to cancel a task, and whether they suffice."""
 

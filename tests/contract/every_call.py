@@ -173,5 +173,6 @@ def _ask_about_the_task(asked: Asked) -> None:
     assert asked.read("models:Latest", TASK)["j"] == 1
     assert [model["j"] for model in asked.read("models:List", TASK)] == [0, 1]
     assert asked.read("models:Read", TASK, 1)["revoked"]
+    assert asked.read("models:Origin", TASK, 1)["model"]["revoked"]
     assert [validation["number"] for validation in asked.read("validations:List", TASK)] == [1, 2]
     assert asked.read("scores:List", TASK)

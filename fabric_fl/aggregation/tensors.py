@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import accumulate
@@ -40,6 +40,12 @@ def storable_name(name: str) -> str:
 def without_index(name: str) -> str:
     """Return a tensor's name without its position prefix: `dense/kernel` for `000:dense/kernel`."""
     return name.partition(":")[2]
+
+
+def plain_names(names: Sequence[str]) -> list[str]:
+    """Return a model's tensor names as files have them: without their position prefix, unless two would be equal."""
+    plain = [without_index(name) for name in names]
+    return plain if len(set(plain)) == len(plain) else list(names)
 
 
 def is_variance(name: str) -> bool:

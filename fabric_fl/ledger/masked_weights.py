@@ -20,8 +20,10 @@ later thus finds the other. Warnings count all tasks.
 
 from __future__ import annotations
 
+import json
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
@@ -137,11 +139,11 @@ class MaskedTasks:
         The attack subtracts from this secure aggregation task's aggregates those of tasks that train the same
         architecture from other initial weights, where a member's update may be similar but is not identical.
         """
-        family = self._subtractable_tasks(task)
+        family, network = self._subtractable_tasks(task), _network_of(task)
         alike = [
             other
             for other in self.tasks
-            if other not in family and not _is_analysis(task) and other.model.architecture == task.model.architecture
+            if other not in family and not _is_analysis(task) and _network_of(other) == network
         ]
         if not alike:
             return ()
@@ -244,3 +246,10 @@ def _is_analysis(task: Task) -> bool:
     Such tasks are recognised by `max_examples == 1`, which gives every member the same aggregation weight.
     """
     return task.max_examples == 1
+
+
+def _network_of(task: Task) -> object:
+    """Return a task's architecture without the names of its arrays, which Keras changes and older tasks lack."""
+    with suppress(ValueError, AttributeError, RecursionError):
+        return {name: value for name, value in json.loads(task.model.architecture).items() if name != "listing"}
+    return task.model.architecture

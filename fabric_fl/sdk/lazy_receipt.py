@@ -1,4 +1,4 @@
-"""The receipt of a `Result`, which is asked for only when it may be needed.
+"""The receipt of a `Result` and the members' warnings about it, which are asked for only when they may be needed.
 
 A result is often saved after its connection is closed. So a connection that closes asks for the receipts of the results
 that the program still holds. That never fails, and waits only briefly for peers that do not answer.
@@ -14,13 +14,21 @@ from typing import Any
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.receipts import Receipt, ReceiptError
+from fabric_fl.reporting.retraction import Caveats
 
 CLOSING_S = 2.0
 """Seconds for which a connection that closes waits for a receipt."""
 
 
+def receipt_and_caveats(ledger: FLLedger, task: str, number: int) -> tuple[Receipt, Caveats]:
+    """Return what a model's proof needs from the network. The caveats are at least as new as the receipt's date."""
+    return ledger.receipt(task, number), Caveats.read(ledger, task, number)
+
+
 class LazyReceipt:
     """The receipt of one committed model. Pickling asks for it, and leaves out the connection."""
+
+    _caveats: Caveats | None = None  # A result that 0.5.0 has pickled has none.
 
     def __init__(self, ledger: FLLedger, task: str, number: int) -> None:
         self._ledger: FLLedger | None = ledger
@@ -28,8 +36,8 @@ class LazyReceipt:
         # The receipt, or why there is none.
         self._outcome: Receipt | str = "the peers had not answered when the connection was closed"
 
-    def get(self) -> Receipt:
-        """Return the receipt. Until there is one, each call asks the peers while the connection is open.
+    def get(self) -> tuple[Receipt, Caveats | None]:
+        """Return the newest receipt and its caveats. Each call asks the peers while the connection is open.
 
         Raises:
             ReceiptError: There is none.
@@ -37,21 +45,27 @@ class LazyReceipt:
         self._request()
         if isinstance(self._outcome, str):
             raise ReceiptError(self._outcome)
-        return self._outcome
+        return self._outcome, self._caveats
 
     def __getstate__(self) -> dict[str, Any]:
         self._request()
         return vars(self) | {"_ledger": None}
 
     def _request(self) -> None:
-        if (ledger := self._ledger) is None or isinstance(self._outcome, Receipt):
+        if (ledger := self._ledger) is None:
             return
         try:
-            self._outcome = ledger.receipt(*self._model)
+            receipt, self._caveats = receipt_and_caveats(ledger, *self._model)
         except FabricFLError as error:
-            self._outcome = error.message
+            self._note_failure(error.message)
         except (RuntimeError, ValueError) as error:  # Python is shutting down, or gRPC's channel is closed.
-            self._outcome = f"the peers could not be asked: {error}"
+            self._note_failure(f"the peers could not be asked: {error}")
+        else:
+            self._outcome = receipt
+
+    def _note_failure(self, reason: str) -> None:
+        if isinstance(self._outcome, str):  # An earlier receipt stays valid, and shows its date.
+            self._outcome = reason
 
 
 def detach(receipts: Iterable[LazyReceipt], timeout: float) -> None:
@@ -70,5 +84,5 @@ def detach(receipts: Iterable[LazyReceipt], timeout: float) -> None:
                     request.start()
                     request.join(timeout)
                 is_silent = request.is_alive()
-            each._outcome = first._outcome
+            each._outcome, each._caveats = first._outcome, first._caveats
         each._ledger = None

@@ -9,6 +9,7 @@ import re
 import threading
 import zipfile
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import numpy as np
@@ -19,6 +20,7 @@ from devnet_ledgers import organizations
 from fabric_protos.common import common_pb2
 from fabric_protos.gateway import gateway_pb2
 from fabric_protos.peer import proposal_pb2
+from model_changes import Saved
 from safetensors import safe_open
 from safetensors.numpy import load_file, save_file
 
@@ -159,6 +161,89 @@ def test_any_model_can_be_saved_and_the_initial_one_is_attested_by_no_validator(
     assert "Attested by: no validator; it is the initial model" in run("models", "verify", file).stdout
 
 
+def warnings_of(path, *options):
+    return json.loads(run("models", "verify", path, "--json", *options).stdout)["warnings"]
+
+
+def test_a_common_model_has_its_trainers_its_date_and_no_warning(results, tmp_path):
+    before = datetime.now(UTC).replace(microsecond=0)
+
+    verdict = json.loads(run("models", "verify", results["study"].save(tmp_path / "model.npz"), "--json").stdout)
+
+    assert (verdict["trained_by"], verdict["warnings"]) == (["Org1MSP", "Org2MSP", "Org3MSP"], [])
+    assert before <= datetime.fromisoformat(verdict["date"]) <= datetime.now(UTC)
+
+
+def test_a_model_that_one_member_has_made_alone_gets_a_warning(network, tmp_path):
+    east = network["East"]
+    east.create_task(
+        "alone", fl.weights_of(MODEL), rounds=1, config={"rate": 1}, trainers=["East"], validators=["East"]
+    )
+
+    file = east.train("alone", DATA["East"], model=MODEL, fit=fit).save(tmp_path / "model.npz")
+
+    assert warnings_of(file) == ["only 1 of 3 members attested this model, which is no majority."]
+    assert "without the others" in warnings_of(east.save(east.model("alone", 0), file))[0]
+
+
+def test_the_members_warnings_travel_without_the_earlier_task_or_the_reason(network, tmp_path):
+    north, x, file = network["North"], np.linspace(0, 1, 40), tmp_path / "model.safetensors"
+    network.declare("care", dict.fromkeys(NAMES, (x[:, None], x)))
+    north.create_task("earlier", fl.weights_of(MODEL), rounds=1, config={"rate": 1}, purpose="care")
+    network.train("earlier", dict.fromkeys(NAMES, x), model=MODEL, fit=fit)
+    assert run("task", "next", "earlier", "later", "--without", "East", "--profile", north.profile).exit_code == 0
+    result = network.train("later", dict.fromkeys(NAMES[:2], x), model=MODEL, fit=fit)
+    assert warnings_of(result.save(file)) == []
+
+    network["East"].ledger.revoke("care", 1)
+    run("task", "withdraw", "later", "--reason", "Swapped labels.", "--profile", north.profile)
+
+    exported = tmp_path / "model.npz"
+    run("models", "export", "later", "--out", exported, "--profile", north.profile)
+    for each in (result.save(file), north.save(result.committed, tmp_path / "best.npz"), exported):
+        assert warnings_of(each)[:2] == [
+            "do not use this result: the task's creator has withdrawn it.",
+            "the model was trained on data that Org3MSP later revoked.",
+        ]
+    assert not re.search(b"earlier|Swapped", file.read_bytes() + receipt_of(file).proposal + receipt_of(file).response)
+
+
+def test_an_earlier_contract_gives_a_proof_that_says_what_was_not_checked(results, tmp_path, monkeypatch):
+    with monkeypatch.context() as patched:
+        patched.setattr(receipts, "_QUERY", "models:Unknown")
+        file = results["study"].save(tmp_path / "model.npz")
+
+    assert "frozen and tied weights were not checked" in warnings_of(file)[-1]
+
+
+def test_a_proof_needs_the_tasks_own_architecture(saved):
+    proof = Proof.from_text(label_of(saved)[PROOF])
+
+    for text in ("", '{"listing":[[3,"extra","other",""]]}'):
+        assert "another architecture" in failure(
+            rewritten(saved, **{PROOF: replace(proof, architecture=text).to_text()})
+        )
+
+
+def test_a_renamed_array_gets_a_warning_in_a_file_and_fails_in_a_folder(saved):
+    arrays = load_file(saved)
+    arrays["the_bias"] = arrays.pop("the bias")
+
+    assert warnings_of(rewritten(saved, arrays))[0].endswith("a loader may pass them over: the_bias")
+    assert "the_bias has another name" in failure(saved.rename(saved.with_stem("model")).parent)
+
+
+@pytest.mark.parametrize("rival", ["adapter_model.bin", "model.safetensors.index.json", "pytorch_model.bin"])
+def test_a_folder_with_further_weights_fails(saved, rival):
+    folder = saved.rename(saved.with_stem("model")).parent
+    (folder / "training_args.bin").touch()
+    assert verify_model(folder).others == ("training_args.bin",)
+
+    (folder / rival).touch()
+
+    assert f"it also has {rival}" in failure(folder)
+
+
 def test_one_changed_bit_fails(saved):
     arrays = load_file(saved)
     arrays["value"][1, 2] = np.nextafter(arrays["value"][1, 2], np.float32(9))
@@ -174,6 +259,8 @@ def test_one_changed_bit_fails(saved):
         (lambda a: a | {"query": a["query"].view("i4")}, "another type or shape"),
         (lambda a: a | {"query": a["query"].astype("f8") + 1e-12}, "another type or shape"),
         (lambda a: {name: a[name] for name in ("query", "the bias")}, "lacks the committed array value"),
+        (lambda a: {name.replace("value", "value:0"): a[name] for name in a}, "lacks the committed array value"),
+        (lambda a: a | {"extra": a["query"]}, "extra is no part of the task's model"),
         (lambda a: a | {"the_bias": a["the bias"]}, "could be taken for a committed one"),
         (lambda a: a | {"000:query": a["query"]}, "could be taken for a committed one"),
     ],
@@ -217,7 +304,7 @@ def test_added_arrays_are_named_and_cannot_control_the_terminal(saved):
 
     assert done.exit_code == 0
     assert "in 3 of its 4 arrays." in done.stdout
-    assert "does not cover: head\\x1b[2J\\n\n" in done.stdout
+    assert "NOT CHECKED, and can change what the model computes: head\\x1b[2J\\n\n" in done.stdout
 
 
 def test_a_changed_record_or_a_repeated_signer_is_no_majority(saved):
@@ -422,12 +509,14 @@ def test_silent_peers_do_not_keep_a_connection_from_closing(network, results, tm
     assert LOADERS[".npz"](file)["value"].max() == 5
 
 
-def test_a_variance_that_is_saved_as_zero_verifies_but_no_other_value_does(saved):
+def test_a_variance_that_is_saved_as_zero_verifies_but_no_other_value_does(results, saved):
     def file_with(values):
         return ModelFile({"bn.running_var": lambda: np.float32(values)}, {})
 
     model = ModelBlob(Tensors.in_order([("bn.running_var", np.float32([1, -1e-7, -0.0]))]))
-    proof, committed = Proof.from_text(Proof.of(model, receipt_of(saved)).to_text()), digest(encode(model))
+    committed = digest(encode(model))
+    made = Proof.of(replace(results["study"].committed, weights=model), receipt_of(saved), None)
+    proof = Proof.from_text(made.to_text())
 
     assert proof.covered(file_with([1, 0, 0]), committed) == ["bn.running_var"]
     hiding = replace(proof, negatives={"000:bn.running_var": [(0, 1.0), *proof.negatives["000:bn.running_var"]]})
@@ -475,14 +564,18 @@ def test_another_packages_file_keeps_its_bytes_and_gets_its_proof_beside_it(netw
     assert verify_model(file).covered == ("000:query", "001:value", "002:the_bias")
 
 
-def test_a_described_model_verifies_as_flmodel_without_its_tasks_record(network, tmp_path):
+def test_a_described_model_verifies_as_flmodel_only_with_its_own_description(network, tmp_path):
     me = network["North"]
     me.create_task("described", describe_mlp([3, 1]), rounds=1)
 
     file = me.result("described").save(tmp_path / "model.flmodel")
 
     assert SavedModel.load(file).task.id == "described"
-    assert "Files that the proof does not cover: task.json" in run("models", "verify", file).stdout
+    assert (verify_model(file).failure, verify_model(file).others) == ("", ())
+    changed = Saved(file)
+    changed.files["task.json"] = changed.files["task.json"].replace(b"binary_crossentropy", b"mean_squared_error")
+    changed.write(file)
+    assert "its task.json describes another model" in failure(file)
 
 
 @pytest.mark.parametrize("name", ["model.pt", "model.keras", "folder"])

@@ -7,6 +7,7 @@ import pytest
 import torch
 import transformers
 from click.testing import CliRunner
+from model_changes import Saved
 from safetensors.torch import load_file
 from torch import nn
 
@@ -54,7 +55,25 @@ def test_a_torch_module_with_frozen_and_tied_weights_loads_strictly(me, tmp_path
 
     assert torch.equal(loaded(TOKENS[:, 0]), result.model(TOKENS[:, 0]))
     assert not torch.equal(loaded[0].weight, build()[0].weight)
-    assert verify_model(file).uncovered == ("1.bias", "1.weight", "2.num_batches_tracked", "3.weight")
+    assert (verify_model(file).failure, verify_model(file).uncovered) == ("", ("2.num_batches_tracked",))
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_changed_frozen_or_tied_torch_weights_do_not_hold(me, tmp_path, monkeypatch, is_listed):
+    if not is_listed:  # The task then is as 0.5.0 creates it.
+        monkeypatch.setattr("fabric_fl.learning.own_code.models.MAX_ARCHITECTURE", 0)
+    result = trained(me, f"listed-{is_listed:d}", tied, lambda net, _: step(net, net(TOKENS[:, 0]).square().mean()))
+    true, file = result.save(tmp_path / "true.safetensors"), tmp_path / "changed.safetensors"
+
+    verdict = CliRunner().invoke(main, ["models", "verify", str(true)])
+
+    assert (verdict.exit_code, "names, types and presence were not checked" in verdict.stdout) == (0, not is_listed)
+    for name, complaint in (("1.bias", "frozen weights are not the task's"), ("3.weight", "differs from 0.weight")):
+        saved = Saved(true)
+        (entry,) = (entry for entry in saved.entries if entry.name == name)
+        entry.data = bytes(len(entry.data))
+        saved.write(file)
+        assert complaint in verify_model(file).failure
 
 
 def bert():
@@ -95,6 +114,24 @@ def test_a_torch_model_of_transformers_loads_from_its_folder(me, tmp_path):
     assert verify_model(tmp_path / "whole").failure == ""
 
 
+def test_a_torch_folder_has_the_frozen_weights_that_transformers_would_compute_again(me, tmp_path):
+    def build():
+        torch.manual_seed(0)
+        sizes = {
+            f"{side}_{size}": 1 for side in ("encoder", "decoder") for size in ("layers", "attention_heads", "ffn_dim")
+        }
+        tokens = {"pad_token_id": 0, "decoder_start_token_id": 0}
+        config = transformers.MarianConfig(vocab_size=20, d_model=4, max_position_embeddings=4, **sizes, **tokens)
+        return transformers.MarianMTModel(config)
+
+    result = trained(me, "positions", build, lambda net, _: step(net, net(TOKENS, labels=TOKENS).loss))
+
+    loaded = transformers.MarianMTModel.from_pretrained(result.save(tmp_path / "whole"))
+
+    assert torch.equal(loaded(TOKENS, labels=TOKENS).logits, result.model(TOKENS, labels=TOKENS).logits)
+    assert "model.encoder.embed_positions.weight" in verify_model(tmp_path / "whole").covered
+
+
 def test_a_described_torch_module_without_a_factory_is_saved_whole(me, tmp_path):
     net = nn.Sequential(nn.Linear(3, 4), nn.BatchNorm1d(4), nn.Linear(4, 2))
     me.create_task("described", net, loss=nn.CrossEntropyLoss(), input=(3,), rounds=1)
@@ -121,5 +158,5 @@ def test_a_keras_model_with_a_frozen_layer_loads_from_npz_and_from_its_own_forma
 
     for model in (loaded, keras.models.load_model(result.save(tmp_path / "model.keras"))):
         np.testing.assert_array_equal(model(X), result.model(X))
-    assert (len(verify_model(file).covered), len(verify_model(file).uncovered)) == (6, 2)
+    assert (len(verify_model(file).covered), len(verify_model(file).uncovered)) == (8, 0)
     assert "model.keras carries no proof" in caplog.text

@@ -23,7 +23,9 @@ from waiting import wait_for
 from fabric_fl import network
 
 ROOT = Path(__file__).parents[2]
-WHO_HAS_SIGNED = r"(?<=^Attested by: ).*|(?<=^Signed by the peers of: ).*(?=, of )"
+WHO_HAS_SIGNED = (
+    r"(?<=^Trained in its last round by: ).*|(?<=^Attested by: ).*|(?<=^Signed by the peers of: ).*(?=, of )"
+)
 """What `models verify` prints by chance, because a majority is enough."""
 _PART = re.compile(
     r'^#+ (?P<heading>[^\n]*)$|^```(?P<language>\w*)(?: title="(?P<title>[^"]*)")?\n(?P<text>.*?)^```$'

@@ -25,7 +25,7 @@ from fabric_fl.aggregation.tensors import MAX_TENSORS, Array
 SAFETENSORS, NPZ = ".safetensors", ".npz"
 
 Readers = dict[str, Callable[[], Array | None]]
-"""By name, a function that reads an array of a file. It returns None for a type that numpy lacks, such as bfloat16."""
+"""By name, a function that reads an array of a file. bfloat16 becomes float32, and an unknown type None."""
 
 # A file may come from anyone, so these limits bound the time and the memory that its description takes.
 MAX_HEADER_BYTES = 24_000_000
@@ -85,21 +85,27 @@ def read_safetensors(file: IO[bytes]) -> tuple[Readers, dict[str, Any]]:
     header = read_json(_header_text(file, MAX_HEADER_BYTES))
     start, metadata = file.tell(), header.pop(_METADATA, None) or {}
     size = file.seek(0, 2) - start
-    _require_room([_length(entry) for entry in header.values()], size)
+    spans = sorted(map(_span, header.values()))
+    _require_room([last - first for first, last in spans], size)
+    if [0, *(last for _, last in spans)] != [*(first for first, _ in spans), size]:  # The library requires this.
+        raise ValueError("its arrays overlap, or leave a gap")
 
     def read(name: str) -> Array | None:
         match header[name]:
             case {"dtype": str(kind), "shape": [*shape], "data_offsets": [int(first), int(last)]}:
-                if kind not in _DTYPES:
+                if (dtype := _DTYPES.get("U16" if kind == "BF16" else kind)) is None:
                     return None
                 is_shape = len(shape) <= _MAX_RANK and all(type(each) is int and 0 <= each < 2**63 for each in shape)
-                if is_shape and 0 <= first <= last <= size and last - first == prod(shape) * _DTYPES[kind].itemsize:
+                if is_shape and last - first == prod(shape) * dtype.itemsize:
                     file.seek(start + first)
-                    return np.frombuffer(file.read(last - first), _DTYPES[kind]).reshape(shape)
+                    values = np.frombuffer(file.read(last - first), dtype)
+                    if kind == "BF16":  # It is the upper half of a float32.
+                        values = np.left_shift(values, 16, dtype="<u4").view("<f4")
+                    return values.reshape(shape)
         raise ValueError(f"the array {name} does not fit its description")
 
-    if not isinstance(metadata, dict):
-        raise ValueError("its metadata are not a JSON object")  # noqa: TRY004 - The file is wrong, not the caller.
+    if not (isinstance(metadata, dict) and all(isinstance(text, str) for text in metadata.values())):
+        raise ValueError("its metadata are not texts by name")
     return {name: partial(read, name) for name in header}, metadata
 
 
@@ -175,12 +181,12 @@ def _read_npy(file: IO[bytes], name: str) -> Array:
     raise ValueError(f"the array {name.removesuffix('.npy')} does not fit its description")
 
 
-def _length(entry: Any) -> int:
-    """Return the bytes that an entry of a safetensors header claims; 0 if it is malformed."""
+def _span(entry: Any) -> tuple[int, int]:
+    """Return where the bytes of an entry of a safetensors header begin and end; raise ValueError if it is malformed."""
     match entry:
-        case {"data_offsets": [int(first), int(last)]}:
-            return max(0, last - first)
-    return 0
+        case {"data_offsets": [first, last]} if type(first) is type(last) is int and first <= last:
+            return first, last
+    raise ValueError("an array in it does not fit its description")
 
 
 def _require_room(lengths: Sequence[int], size: int) -> None:

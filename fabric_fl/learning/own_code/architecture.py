@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field
 from typing import Any, Self
 
 import numpy as np
 
+from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.own_code.listing import Listing, parse_listing
 from fabric_fl.learning.own_code.roles import CHOICES
 
 KIND = "weights"
@@ -49,6 +52,7 @@ class Architecture:
         chosen: The patterns that the creator has given to `weights_of`, by the names of its arguments.
         local: The places, among all of the model's arrays, of those that the creator has declared local.
         integers: The type of each array in an update that holds integers or booleans, by its index.
+        listing: The names of the arrays that are not sent, for a file's proof. Tasks of 0.5.0 or earlier have none.
     """
 
     frozen: str = ""
@@ -59,6 +63,7 @@ class Architecture:
     chosen: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     local: tuple[int, ...] = ()
     integers: Mapping[int, str] = field(default_factory=dict)
+    listing: Listing = field(default=(), compare=False)  # Keras names the arrays of the same model anew each time.
 
     def to_text(self) -> str:
         """Return this description as the JSON text that a task stores in its `architecture` field."""
@@ -82,11 +87,22 @@ class Architecture:
             patterns = fields.get("chosen", {})
             chosen = {choice: tuple(map(str, patterns[choice])) for choice in CHOICES if choice in patterns}
             integers = {int(index): _parse_type(name).name for index, name in fields.get("integers", {}).items()}
-            return cls(frozen, statistics, doubles, unsent, checksums, chosen, local, integers)
-        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError) as error:
+            listing = parse_listing(fields.get("listing", ()))
+            return cls(frozen, statistics, doubles, unsent, checksums, chosen, local, integers, listing)
+        except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError, SyntaxError) as error:
             raise ModelError(
                 f"the architecture is not one of `fabric_fl.weights_of`: {error}", code="FL-MODEL-SHAPE"
             ) from error
+
+
+def frozen_digest(arrays: Iterable[Array]) -> str:
+    """Return the SHA-256 of the shapes and values of a model's frozen weights; "" if there are none."""
+    known, is_empty = hashlib.sha256(), True
+    for array in arrays:
+        known.update(f"{list(array.shape)}\n".encode())
+        known.update(np.ravel(array).view(np.uint8).data)
+        is_empty = False
+    return "" if is_empty else known.hexdigest()
 
 
 def _parse_type(name: Any) -> np.dtype[Any]:

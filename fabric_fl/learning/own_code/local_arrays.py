@@ -16,6 +16,7 @@ from fabric_fl.aggregation.tensors import without_index
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.nested_arrays.convert import as_array
+from fabric_fl.learning.own_code.architecture import KIND, Architecture
 from fabric_fl.learning.own_code.roles import Part
 from fl_chaincode.records import Task
 
@@ -63,7 +64,9 @@ def inherit_local_arrays(task: Task, earlier: Task, number: int, private: Path) 
     """Begin a task with the local arrays of model `number` of an earlier task, or else its newest, if they fit."""
     state = local_array_store(private, earlier.id)
     stored = state.newest(before=number + 1) or state.newest()
-    if stored is not None and task.model.architecture == earlier.model.architecture:
+    if stored is None or task.model.kind != KIND:
+        return
+    if Architecture.from_text(task.model.architecture) == Architecture.from_text(earlier.model.architecture):
         local_array_store(private, task.id).save(0, stored[1])
 
 

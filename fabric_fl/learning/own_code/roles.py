@@ -56,6 +56,16 @@ class Part(NamedTuple):
         return self.role in (Role.TRAINED, Role.STATISTIC)
 
     @property
+    def is_replaced(self) -> bool:
+        """Whether the PEFT library has replaced this weight by a trainable copy. It is unused, so it may differ."""
+        return ".original_module." in self.name
+
+    @property
+    def is_in_frozen_digest(self) -> bool:
+        """Whether the task's digest of the frozen weights covers this array."""
+        return self.role is Role.FROZEN and not self.is_replaced
+
+    @property
     def is_scalar_counter(self) -> bool:
         """Whether this is a single integer, such as BatchNorm's number of batches, which always stays local."""
         return self.role is Role.INTEGER and prod(self.shape) <= 1

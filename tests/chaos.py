@@ -1,7 +1,7 @@
 """Kill every process of a network of Fabric's own programs in turn, each in a running task: `make chaos`.
 
 For each it measures how long it took until every gateway endorsed again and until the task had ended, and compares the
-committed digests with those of the same task where nothing was killed. The table goes to bench/README.md.
+committed digests with those of the same task where nothing was killed. It prints a row for each.
 """
 
 from __future__ import annotations
@@ -21,9 +21,7 @@ from task_processes import Network, finish, running_network, undisturbed  # noqa
 from fabric_fl.network import Consortium, Plan, lifecycle, readiness  # noqa: E402
 from fabric_fl.network.directory import Home  # noqa: E402
 
-PAGE = ROOT / "bench" / "README.md"
 _RECOVERY_SECONDS = 60.0
-_MARKS = ("<!-- chaos -->\n", "<!-- /chaos -->")
 _HEAD = """\
 | killed | every gateway endorses again after | the task ended after | digests as undisturbed |
 |---|---|---|---|
@@ -53,6 +51,7 @@ def main() -> int:
     orderers = tuple(replace(consortium.orderers[0], port=port) for port in (7050, 8050, 9050))
     consortium = replace(consortium, orderers=orderers).on_free_ports()
     losses = []
+    print(_HEAD, end="")
     with (
         tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder,
         running_network(Path(folder) / "network", consortium, "fabric") as network,
@@ -60,9 +59,6 @@ def main() -> int:
         for name in [process.name for process in lifecycle.status(network.home).processes]:
             losses.append(lose(name, network, consortium, Path(folder) / name))
             print(losses[-1].row(), end="", flush=True)
-    before, start, rest = PAGE.read_text().partition(_MARKS[0])
-    _, end, after = rest.partition(_MARKS[1])
-    PAGE.write_text(before + start + _HEAD + "".join(loss.row() for loss in losses) + end + after)
     return 0 if all(loss.same_digests for loss in losses) else 1
 
 

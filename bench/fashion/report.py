@@ -61,7 +61,7 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
-    readme, measured, models, bench = [], [], [], [summary.targets(saved)]
+    readme, measured, models, bench = [], [], [], []
     if headline := summary.headline(saved):
         readme = [_HEADLINE, f"{headline} {_WORKERS}"]
     if runs := summary.compared(saved):

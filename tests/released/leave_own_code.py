@@ -10,11 +10,12 @@ records are made up.
 from __future__ import annotations
 
 import json
+import lzma
 import math
 import shutil
 import sys
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -22,7 +23,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 from leave import Stopped, pack
-from leave_unfinished import outcome
+from leave_unfinished import outcome, patient_validators
 
 import fabric_fl as fl
 from fabric_fl.testing import Network
@@ -184,18 +185,50 @@ def fit_keras_model(model: Any, job: Any) -> None:
         layer.set_weights([rounded(values) for values in layer.get_weights()])
 
 
+def tilted_line() -> dict[str, np.ndarray]:
+    """Return a first model that is not all zeros, so that its task has the guard."""
+    return line() | {"slopes": np.float32([0.5, -0.25])}
+
+
+def tilted_normalised_line() -> dict:
+    return normalised_line() | {"line": tilted_line()}
+
+
+def lengthened(factor: int, rounds: Collection[int]) -> Callable[[dict, Any], dict]:
+    """Return a `fit` for a line, whose update is `factor` times as long in these rounds."""
+
+    def fit(model: dict, job: Any) -> dict:
+        times = factor if job.round in rounds else 1
+        return {name: model[name] + times * (array - model[name]) for name, array in fit_line(model, job).items()}
+
+    return fit
+
+
 class Program(NamedTuple):
-    """A task's model, its other fields, and the organisations' code. Without `fit`, they have a `Client`."""
+    """A task's model, its other fields, and the organisations' code. Without `fit`, they have a `Client`.
+
+    `east_fit` replaces East's `fit`, and `examples` has the numbers that they claim instead of the true ones.
+    """
 
     build: Callable[[], Any]
     fields: dict[str, Any]
     fit: Callable[..., Any] | None = None
     evaluate: Callable[..., Any] | None = None
+    east_fit: Callable[..., Any] | None = None
+    examples: tuple[int | None, ...] = (None,) * len(NAMES)
 
 
 PAID = {"budget": 1000}
 UNSCORED = {"scoring": {"rule": "none"}}
+FIXED_STEPS = {**PAID, "training": {"steps": 1}}
+GUARDED = {
+    "guard-honest": Program(tilted_normalised_line, PAID, fit_normalised_line, evaluate_normalised_line),
+    "guard-corrected": Program(tilted_line, PAID, fit_line, evaluate_line, lengthened(20, (1, 2))),
+    "guard-equal-weights": Program(tilted_line, PAID, fit_line, evaluate_line, lengthened(20, (1, 3)), (1, 1, 1)),
+    "guard-fixed-steps": Program(tilted_line, FIXED_STEPS, fit_line, evaluate_line, lengthened(4, (3,)), (24, 8, 480)),
+}
 PROGRAMS = {
+    **GUARDED,
     "plain": Program(line, PAID, fit_line, evaluate_line),
     "masked": Program(line, {**PAID, "masking": {"groups": 1}}, fit_line, evaluate_line),
     "client": Program(client_parameters, PAID),
@@ -214,37 +247,45 @@ def create(home: Path, task: str) -> dict:
         return me.create_task(task, model, rounds=ROUNDS, seed=1, min_updates=len(NAMES), **program.fields).to_json()
 
 
-def train(home: Path, task: str, stopped_in: int | None = None) -> None:
-    """Run all organisations' jobs to the end, or until each has submitted its update of one round."""
+def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
+    """Run all organisations' jobs, and return North's result; None if they stop after their update of one round."""
     program = PROGRAMS[task]
 
     def on_step(step: str, _task: str, number: int) -> None:
         if (step, number) == ("submitted", stopped_in):
             raise Stopped
 
-    def take_part(site: int) -> None:
+    def take_part(site: int) -> Any:
         with fl.Participant.connect(home / f"org{site + 1}", on_step=on_step) as me, suppress(Stopped):
             if program.fit is None:
-                me.train(task, client=Client(site))
-                return
+                return me.train(task, client=Client(site))
             scoring = {"holdout": records(site, 12, 100), "evaluate": program.evaluate} if program.evaluate else {}
-            me.train(task, records(site, SIZES[site]), model=program.build, fit=program.fit, **scoring)
+            fit = (NAMES[site] == "East" and program.east_fit) or program.fit
+            data, examples = records(site, SIZES[site]), program.examples[site]
+            return me.train(task, data, model=program.build, fit=fit, examples=examples, **scoring)
+        return None
 
-    with ThreadPoolExecutor(len(NAMES)) as pool:
-        list(pool.map(take_part, range(len(NAMES))))
+    with patient_validators(), ThreadPoolExecutor(len(NAMES)) as pool:
+        north, *_ = pool.map(take_part, range(len(NAMES)))
+    return north
+
+
+def register(home: Path) -> None:
+    """Found the consortium, register all organisations, and issue tokens to North."""
+    for number, name in enumerate(NAMES, 1):
+        with fl.connect(home / f"org{number}") as me:
+            if number == 1:
+                me.ledger.init_consortium()
+            me.register(name)
+            me.ledger.issue("budget", "Org1MSP", 10_000)
 
 
 def leave(folder: Path) -> None:
-    """Write ``own-code.tar.xz`` and ``own-code.json`` into a folder."""
+    """Write ``own-code.tar.xz``, ``own-code.json`` and ``guard-export.tar.xz`` into a folder."""
     with tempfile.TemporaryDirectory() as temporary:
-        home, copy = Path(temporary, "home"), Path(temporary, "copy")
+        home, copy, export = Path(temporary, "home"), Path(temporary, "copy"), Path(temporary, "export.tar")
         with Network(len(NAMES), directory=home, command=None):
-            for number, name in enumerate(NAMES, 1):
-                with fl.connect(home / f"org{number}") as me:
-                    if number == 1:
-                        me.ledger.init_consortium()
-                    me.register(name)
-                    me.ledger.issue("budget", "Org1MSP", 5000)
+            register(home)
             created = {task: create(home, task) for task in PROGRAMS}
             for task in PROGRAMS:
                 train(home, task, STOPPED_IN)
@@ -255,6 +296,9 @@ def leave(folder: Path) -> None:
                 assert create(copy, task) == created[task]
                 train(copy, task)
             expected = {task: {"record": created[task], "outcome": outcome(copy, task)} for task in PROGRAMS}
+            with fl.connect(copy / "org1") as me:
+                me.export_audit("guard-equal-weights", export)
+        (folder / "guard-export.tar.xz").write_bytes(lzma.compress(export.read_bytes(), preset=9))
         pack(home, folder / "own-code.tar.xz")
         lines = (f"{json.dumps(task)}: {json.dumps(stored)}" for task, stored in expected.items())
         (folder / "own-code.json").write_text("{\n" + ",\n".join(lines) + "\n}\n")

@@ -14,7 +14,9 @@ import subprocess
 import sys
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 from leave import Stopped, pack
@@ -50,6 +52,11 @@ def own_trainer(site: int) -> NumpyTrainer:
     return NumpyTrainer((x[20:], y[20:]), holdout=(x[:20], y[:20]))
 
 
+def patient_validators() -> AbstractContextManager:
+    """Let commits wait for every validator. On a busy machine, a late one would otherwise lose its fee."""
+    return mock.patch("fabric_fl.jobs.roles.validator._GRACE_S", 20)
+
+
 def train(home: Path, task: str, stopped_in: int | None = None) -> None:
     """Run all organisations' jobs to the end, or until each has submitted its update of one round."""
 
@@ -64,7 +71,7 @@ def train(home: Path, task: str, stopped_in: int | None = None) -> None:
             except Stopped:
                 return
 
-    with ThreadPoolExecutor(len(NAMES)) as pool:
+    with patient_validators(), ThreadPoolExecutor(len(NAMES)) as pool:
         list(pool.map(take_part, range(len(NAMES))))
 
 

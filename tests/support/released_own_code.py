@@ -8,18 +8,17 @@ import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from unittest import mock
 
-from fabric_fl.jobs.roles import validator
 from fabric_fl.testing import Network
 
 RELEASED = Path(__file__).parents[1] / "released"
 sys.path.append(str(RELEASED))  # Its scripts import each other, and tests/libraries needs them, too.
 
-from leave_own_code import PROGRAMS, STOPPED_IN, create, train  # noqa: E402
+from leave_own_code import GUARDED, PROGRAMS, STOPPED_IN, create, train  # noqa: E402
 from leave_unfinished import outcome  # noqa: E402
 
-TASKS = tuple(PROGRAMS)
+TASKS = tuple(task for task in PROGRAMS if task not in GUARDED)
+GUARDED_TASKS = tuple(GUARDED)
 VERSIONS = sorted(path.parent for path in RELEASED.glob("*/own-code.json"))
 
 
@@ -38,8 +37,7 @@ def check_continuation(version: Path, home: Path, task: str) -> None:
     assert outcome(home, task)["digests"] == stored["outcome"]["digests"][:STOPPED_IN]
 
     record = create(home, task)
-    with mock.patch.object(validator, "_GRACE_S", 20):  # On a busy machine, a late validator would lose its fee.
-        train(home, task)
+    train(home, task)
 
     assert record == stored["record"], (record, stored["record"])
     assert (ended := outcome(home, task)) == stored["outcome"], (ended, stored["outcome"])

@@ -12,7 +12,7 @@ from fabric_fl.exports.model_file import TASK_FILE, ModelFile, SavedParts
 from fabric_fl.exports.proof import Proof, as_type, peft_name
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.own_code.architecture import KIND, Architecture, frozen_digest
-from fabric_fl.learning.own_code.listing import FROZEN, SENT, TIED, Listed, all_arrays
+from fabric_fl.learning.own_code.listing import FROZEN, SENT, TIED, Listed, Listing, all_arrays
 from fabric_fl.ledger.receipts import Endorsed, ReceiptError
 from fl_chaincode.training.models import description, text_digest
 
@@ -51,7 +51,7 @@ def coverage_of(file: ModelFile, proof: Proof, endorsed: Endorsed) -> Coverage:
     if file.saved is not None:
         return Coverage(tuple(committed), others=(*_unchecked_in(file.saved, endorsed), *file.others))
     architecture = _signed_architecture(proof, endorsed)
-    listing = () if architecture is None else architecture.listing or proof.listing
+    listing = () if architecture is None else architecture.listing or _unsigned_listing(proof, architecture)
     listed = all_arrays(listing, plain_names(proof.layout.names))
     usual = [each.name for each in listed if each.role == SENT]
     expected = list(map(peft_name, usual)) if file.is_adapter else usual
@@ -94,6 +94,12 @@ def _signed_architecture(proof: Proof, endorsed: Endorsed) -> Architecture | Non
         return Architecture.from_text(proof.architecture)
     except ModelError as error:
         raise ReceiptError("the task's architecture cannot be read") from error
+
+
+def _unsigned_listing(proof: Proof, architecture: Architecture) -> Listing:
+    """Return what the exporter says of the arrays that a task has without listing them. It renames no committed one."""
+    has_unsent = architecture.frozen or architecture.unsent
+    return tuple(entry for entry in proof.listing if has_unsent and entry[2] != SENT)
 
 
 def _unchecked_in(saved: SavedParts, endorsed: Endorsed) -> tuple[str, ...]:

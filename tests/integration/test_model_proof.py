@@ -233,6 +233,18 @@ def test_a_renamed_array_gets_a_warning_in_a_file_and_fails_in_a_folder(saved):
     assert "the_bias has another name" in failure(saved.rename(saved.with_stem("model")).parent)
 
 
+def test_a_proofs_own_listing_excuses_no_other_name_or_further_weight(network, tmp_path):
+    me = network["North"]
+    me.create_task("plain", fl.weights_of({"the_bias": np.ones(1, "f4")}), rounds=1)
+    file = me.save(me.latest("plain"), tmp_path / "model.safetensors")
+    listing = ((0, "the bias", "sent", "the_bias"), (1, "extra", "other", ""))
+    label = {PROOF: replace(Proof.from_text(label_of(file)[PROOF]), listing=listing).to_text()}
+    renamed = {"the bias": np.ones(1, "f4")}
+
+    assert verify_model(rewritten(file, renamed, **label)).coverage.renamed == ("the bias",)
+    assert "extra is no part" in failure(rewritten(file, renamed | {"extra": np.ones(1, "f4")}))
+
+
 @pytest.mark.parametrize("rival", ["adapter_model.bin", "model.safetensors.index.json", "pytorch_model.bin"])
 def test_a_folder_with_further_weights_fails(saved, rival):
     folder = saved.rename(saved.with_stem("model")).parent

@@ -6,10 +6,12 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import chain
 from pathlib import Path
 
 from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
+from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fl_chaincode.records import RUNNING
 
@@ -33,7 +35,9 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
     Raises:
         DataError: A running analysis includes the patient.
     """
-    return DifferencingGuard(private).forget_patient(fingerprint(name), partial(_is_task_running, ledger))
+    patient, is_running = fingerprint(name), partial(_is_task_running, ledger)
+    tasks = (DifferencingGuard(private, history).forget_patient(patient, is_running) for history in (TOTALS, METRICS))
+    return tuple(dict.fromkeys(chain.from_iterable(tasks)))
 
 
 def _is_task_running(ledger: FLLedger, task: str) -> bool:

@@ -15,7 +15,8 @@ class MeasuredTrainer:
     """A trainer that has no records, so its update can reveal none.
 
     Args:
-        metrics: What the organisation has measured; None if it has not called `Participant.evaluate_everywhere`.
+        metrics: What the organisation has measured; None if it has not called `Participant.evaluate_everywhere`, and
+            empty if it withholds its metrics.
         examples: On how many examples; None if they cannot be counted.
     """
 
@@ -24,7 +25,12 @@ class MeasuredTrainer:
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Raise DataError unless the model has been measured."""
-        self.evaluate(task, model)
+        if self._metrics is None:
+            raise DataError(
+                f"{task.id} evaluates the model of another task, and was given no records for that",
+                code="FL-DATA-TYPE",
+                remedy=f"Take part from a program, with `me.evaluate_everywhere({task.id!r}, committed, data)`.",
+            )
 
     def num_examples(self, _task: TrainingTask) -> int:
         """Return 1, so that all updates have the same weight."""
@@ -35,13 +41,10 @@ class MeasuredTrainer:
         return TrainResult(self.holdout_gradient(task, model), 1)
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
-        """Return the metrics."""
-        if self._metrics is None:
-            raise DataError(
-                f"{task.id} evaluates the model of another task, and was given no records for that",
-                code="FL-DATA-TYPE",
-                remedy=f"Take part from a program, with `me.evaluate_everywhere({task.id!r}, committed, data)`.",
-            )
+        """Return the metrics. If they are withheld, the organisation validates as one without a holdout does."""
+        self.check(task, model)
+        if not self._metrics:
+            raise DataError(f"your organisation withholds its metrics in {task.id}", code="FL-DATA-HOLDOUT")
         return dict(self._metrics)
 
     def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int | None:

@@ -36,7 +36,7 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
         examples: The number of held-out examples; None if unknown, which counts as `MIN_EXAMPLES`.
         exact: The metric that the task's stop rule compares, which stays as it is.
     """
-    published = {name: value for name, value in metrics.items() if name.removesuffix(SUFFIX) == exact}
+    published = exact_metric(metrics, exact)
     for name, number in metric_values(metrics).items():
         value = metrics[name]
         if name == exact:
@@ -52,6 +52,11 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
             step = _step(examples or MIN_EXAMPLES)
             published[name] = min(_ONE, round(value / step) * step)
     return {name: published[name] for name in sorted(published)}
+
+
+def exact_metric(metrics: Mapping[str, int], exact: str | None) -> dict[str, int]:
+    """Return the entries of the metric that a task's stop rule compares; none if `exact` is None."""
+    return {name: value for name, value in metrics.items() if name.removesuffix(SUFFIX) == exact}
 
 
 def _step(examples: int) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Sequence
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
@@ -16,6 +16,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs import workflow
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.phase_timer import PhaseTimer
+from fabric_fl.jobs.preconditions import require_willing
 from fabric_fl.learning import ModelDescription, Trainer
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger import LedgerRefused
@@ -24,7 +25,8 @@ from fabric_fl.models import CommittedModel
 from fabric_fl.sdk.names import organisation_id
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.create import checked_draft, create_task
-from fabric_fl.tasks.resolve import is_same_task
+from fabric_fl.tasks.resolve import is_same_task, task_of
+from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 
@@ -91,8 +93,14 @@ class JointTask:
                 raise self.conflict("has the first version of masking, which protects less and rounds no metrics")
             if not is_same_task(draft.spec, existing):
                 raise self.conflict("has other organisations or settings than your call")
+            require_willing(member, existing, self.options)
             return existing
         draft, notes = checked_draft(member.ledger, member.msp_id, draft, accept=self.options.accept)
+        try:
+            planned = replace(task_of(draft.spec), sponsor=member.msp_id)
+        except FLError as error:
+            raise LedgerRefused(error.code, error.message) from error
+        require_willing(member, planned, self.options)  # The task itself reveals something, such as names of columns.
         try:
             # The usual notices for a creator are about training and pay, of which this task has neither.
             created = create_task(member.ledger, member.store, member.msp_id, draft, lambda _notice: None)

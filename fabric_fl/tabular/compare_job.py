@@ -74,7 +74,7 @@ def compare_own_code(member: OrganisationContext, task: str, chosen: int) -> Met
         alone.check(training, start)
         local = train_local_model(alone, training, task, member.msp_id, start, chosen, like)
         own = alone.metrics_without_groups(training, local, GROUPS)
-    return MetricComparison.of(task, chosen, records, common, own)
+    return MetricComparison.of(task, chosen, records, common, own, trainer.holdout_events())
 
 
 def _as_in(member: OrganisationContext, task: Task) -> AsInTask:

@@ -11,7 +11,7 @@ from fabric_fl.network.consortium import Consortium
 
 PAGE = Page.read("study.md")
 START = "fabric-fl network up --engine devnet --orgs 4\n"
-BY_CHANCE = r"\(95%.*|^Your .*?\. "  # the intervals, and the verdict
+BY_CHANCE = r" \(95%.*|^On your .*"  # the intervals, and the verdict
 
 
 @pytest.fixture

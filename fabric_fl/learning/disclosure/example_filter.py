@@ -95,13 +95,9 @@ class ExampleFilter:
                 hasher, self._table.parts(schema)[0], [column.name for column in schema.columns]
             )
         self._studies = self._studies.about(patients)
-        name, again, edition = self._history_key(0), None, 0
-        # one entry for each version of the data that the task used
-        while (begun := self._studies.find(name)) is not None:
-            again, edition = read.original_records(begun.read), edition + 1
-            if again is not None:
-                break
-            name = self._history_key(edition)
+        name, again = self._studies.resume(
+            "\n".join((self._task.id, self._task.architecture, self._task.data or "")), read
+        )
         if again is None:
             patients.require_answers()
             patients.remember(self._studies.private)
@@ -113,11 +109,3 @@ class ExampleFilter:
                 self._last_notice = notice
         self._name, self._read = name, read.take(again)
         return again
-
-    def _history_key(self, edition: int) -> str:
-        """Return the key under which the hashes of this task's training examples are stored in the analysis history.
-
-        A task gets a further entry each time it is resumed after some of its records were changed or removed. `edition`
-        numbers these entries from 0.
-        """
-        return "\n".join((self._task.id, self._task.architecture, self._task.data or "", str(edition)))

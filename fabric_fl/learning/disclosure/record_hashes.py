@@ -26,6 +26,8 @@ Hashes = npt.NDArray[np.uint64]
 
 _ODD = np.uint64(0x9E3779B97F4A7C15)  # Multiples of an odd number are all different modulo 2^64.
 _RECORD = "record"
+DIGEST = "<digest>"
+"""The only column of records that are known by a digest. Two records with different digests are never the same."""
 
 
 class RecordHasher:
@@ -109,6 +111,11 @@ class RecordHashes:
             for features, label in zip(x, y, strict=True)
         ]
         return cls({_RECORD: np.array(hashes, np.uint64)}, np.zeros(len(hashes), np.uint64))
+
+    @classmethod
+    def of_digests(cls, hasher: RecordHasher, digests: Sequence[bytes]) -> Self:
+        """Return one keyed hash per record, given a digest of each record's values."""
+        return cls({DIGEST: np.array([*map(hasher.of, digests)], np.uint64)}, np.zeros(len(digests), np.uint64))
 
     def __len__(self) -> int:
         return len(self.people)

@@ -37,8 +37,9 @@ class MetricComparison:
         common: What `evaluate` returns for the common model.
         own: What `evaluate` returns for the local model.
         intervals: By metric, the 95% confidence interval of `common` minus `own`. There is none for fewer than ten
-            records, for a holdout that cannot be divided, for a metric that some of the records cannot give, or for a
-            difference that no record changes.
+            records or events, for a holdout that cannot be divided, for a metric that some of the records cannot give,
+            or for a difference that no record changes.
+        events: The number of held-out records without the commonest outcome; None if the outcome was not found.
     """
 
     task: str
@@ -47,19 +48,29 @@ class MetricComparison:
     common: Metrics
     own: Metrics
     intervals: Mapping[str, tuple[float, float]]
+    events: int | None = None
 
     @classmethod
-    def of(cls, task: str, model: int, records: int | None, common: Sequence[Metrics], own: Sequence[Metrics]) -> Self:
+    def of(
+        cls,
+        task: str,
+        model: int,
+        records: int | None,
+        common: Sequence[Metrics],
+        own: Sequence[Metrics],
+        events: int | None = None,
+    ) -> Self:
         """Compare two models, given each one's metrics on all held-out records, and then without each group of them."""
         intervals, groups = {}, len(common) - 1 if len(common) == len(own) else 0
-        for name in common[0] if groups >= MIN_PEOPLE else ():
+        # Without events, every record favours the lower risk, so the difference looks certain.
+        for name in common[0] if groups >= MIN_PEOPLE and not _are_too_few(events) else ():
             pairs = zip(common, own, strict=True)
             whole, *parts = (one.get(name, math.nan) - other.get(name, math.nan) for one, other in pairs)
             # A difference that no record changes is not certain: `evaluate` may measure other data than it is given.
             if np.isfinite([whole, *parts]).all() and (np.ptp(parts) > 0 or not whole):
                 margin = quantile(groups - 1) * math.sqrt((groups - 1) * float(np.var(parts)))
                 intervals[name] = whole - margin, whole + margin
-        return cls(task, model, records, common[0], own[0], intervals)
+        return cls(task, model, records, common[0], own[0], intervals, events)
 
     @property
     def verdict(self) -> Verdict:
@@ -95,6 +106,12 @@ class MetricComparison:
     def _obstacle(self) -> str:
         if not math.isfinite(self.common["loss"] - self.own["loss"]):
             return "a loss is not finite"
-        if self.records is not None and self.records < MIN_PEOPLE:
+        if _are_too_few(self.records):
             return "they are too few"
+        if _are_too_few(self.events):
+            return f"it takes {MIN_PEOPLE} without the commonest outcome, and they have {self.events}"
         return "the loss cannot be measured on parts of them"
+
+
+def _are_too_few(count: int | None) -> bool:
+    return count is not None and count < MIN_PEOPLE

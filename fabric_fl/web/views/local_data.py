@@ -26,7 +26,7 @@ from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.table_store import StoredTable, TableStore
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fl_chaincode.codec import Record
-from fl_chaincode.records import Budget, Declaration
+from fl_chaincode.records import Budget, Declaration, Task
 
 _EPSILONS = ("0.5", "1", "2", "3", "5", "8")
 """The privacy budgets (epsilon) that the page offers."""
@@ -103,7 +103,7 @@ def data_routes(
             first[task] = min(began, first.get(task, began))
 
         def when(records: Sequence[Record]) -> Span | None:
-            task = getattr(records[0], "task", "")
+            task = records[0].id if isinstance(records[0], Task) else getattr(records[0], "task", "")
             spans = [sent[task, function] for function in CALLS[type(records[0])] if (task, function) in sent]
             return (min(begin for begin, _ in spans), max(end for _, end in spans)) if spans else None
 

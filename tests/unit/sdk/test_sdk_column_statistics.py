@@ -132,8 +132,8 @@ def test_a_higher_least_does_not_reveal_the_totals_of_the_organisation_that_it_e
 
         with pytest.raises(DataError, match=r"fills the column 'steady' in .* could reveal its own totals"):
             network["North"].column_statistics("second", data["North"], least=leasts[1])
-        assert network["North"].msp_id in network["North"].ledger.status("second").absent
-        second = network.column_statistics("second", data, accept="revealed-update")
+        assert network["North"].ledger.find_task("second") is None
+        second = network.column_statistics("second", data, least=leasts[1], accept="revealed-update")
 
     assert abs(first.count - second.count).tolist() == [40]
 
@@ -215,7 +215,7 @@ def test_an_approver_reads_what_is_sent_and_nothing_is_sent_before(network, tmp_
 
     with pytest.raises(ApprovalMissing, match="fabric-fl approval ask scales"):
         me.column_statistics("scales", data["South"])
-    assert me.msp_id in me.ledger.status("scales").absent
+    assert me.ledger.find_task("scales") is None
     page = request_approval(
         desk, me.ledger, "scales", RunInputs(ParticipantFile.load(tmp_path / "participant.json")), "M"
     )

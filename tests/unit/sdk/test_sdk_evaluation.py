@@ -200,4 +200,4 @@ def test_the_web_pages_show_both_kinds_of_task(study):
         assert not re.search(r"Best: model|The newest one|1 of 1 models", answers[path].text)
     me = network["North"]
     (sent,) = (each for each in disclosures(me.ledger, me.msp_id, lambda _: None) if each.task == "shown")
-    assert sent.what[0] == "1 update of zeros, which reveals nothing"
+    assert "1 update of zeros, which reveals nothing" in sent.what

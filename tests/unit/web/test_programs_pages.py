@@ -71,6 +71,8 @@ def test_the_suggested_export_needs_no_other_library_than_training(kind, file):
 @pytest.mark.parametrize(("msp_id", "end"), [(ORG1, ", with their number"), (ORG2, "")])
 def test_the_log_lists_the_number_of_held_out_records_only_if_it_was_sent(pages, msp_id, end):
     with pages.service.snapshot() as reading:
-        sent, _ = disclosures(mirrored_ledger(reading), msp_id, lambda _: None)
+        sent = [what for each in disclosures(mirrored_ledger(reading), msp_id, lambda _: None) for what in each.what]
 
-    assert sent.what[-1] == f"1 measurement of a model on records that were held out{end}"
+    assert [what for what in sent if "measurement" in what] == [
+        f"1 measurement of a model on records that were held out{end}"
+    ]

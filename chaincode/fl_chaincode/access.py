@@ -7,7 +7,7 @@ is checked as well.
 from fl_chaincode.args import MSP_ID, quote_safely
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.records import ACTIVE, CONSORTIUM, SUSPENDED, Consortium, Dismissal, Participant
+from fl_chaincode.records import ACTIVE, CONSORTIUM, SUSPENDED, WITHDRAWN, Consortium, Dismissal, Participant
 from fl_chaincode.state import KeyReader, Writer
 
 
@@ -36,6 +36,12 @@ def require_active(organisation: str, participant: Participant | None) -> None:
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
     if participant.status != ACTIVE:
         raise FLError("FL-PARTICIPANT-INACTIVE", f"{organisation} is {participant.status}")
+
+
+def has_withdrawn(state: Writer, organisation: str) -> bool:
+    """Return whether an organisation has withdrawn, under rules by which that is a vote for its removal."""
+    participant = state.get(Participant, organisation)
+    return participant is not None and participant.status == WITHDRAWN and state.has_level(2)
 
 
 def check_owner(state: Writer, organisation: str) -> None:

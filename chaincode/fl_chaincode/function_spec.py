@@ -33,6 +33,7 @@ class Write:
         role: the role that the caller's certificate must have in its attribute fl.roles; None if any will do, or if
             the implementation checks the role itself.
         active: whether the caller's organisation must be registered and active.
+        withdrawn: whether `active` also admits a withdrawn organisation, whose calls the implementation then limits.
         owner: whether the caller's organisation must be registered and not suspended. Unlike `active`, this admits a
             withdrawn organisation, which may still spend its tokens.
         optional: how many of the last arguments may be left out.
@@ -46,6 +47,7 @@ class Write:
     arguments: Mapping[str, Decoder]
     role: str | None = None
     active: bool = False
+    withdrawn: bool = False
     owner: bool = False
     optional: int = 0
     configured: bool = False

@@ -80,6 +80,11 @@ class Motion(Record):
     signatures: Mapping[str, str] | None = None
     operator: str | None = None
 
+    def is_open(self, members: Consortium) -> bool:
+        """Return whether the members still have to decide this motion: it has a vote, and is not yet in effect."""
+        is_removed = self.kind == REMOVE and self.subject not in members.organisations
+        return bool(self.votes) and not self.carried and not is_removed
+
 
 @dataclass(frozen=True)
 class Participant(Record):
@@ -130,7 +135,7 @@ class ChangedProfile(Record):
 class Tally(Record):
     """``tally/<msp>/<subject>``: how often an organisation has made a limited change: ``{"msp_id","subject","count"}``.
 
-    `subject` is ``profile``, ``reinstatement``, or the key of a motion against the organisation.
+    `subject` is ``profile``, ``reinstatement``, or the key of a motion that limits its changes of vote.
     """
 
     PREFIX = "tally"

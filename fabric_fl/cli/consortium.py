@@ -8,6 +8,7 @@ import click
 
 from fabric_fl.cli import consortium_members
 from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.membership_warnings import warn_of_lost_majority
 from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -73,6 +74,8 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
         # ADD takes only an MSP ID, because a member could register the newcomer's MSP ID as its own name.
         if kind not in (ADD, CANCEL):
             subject = session.msp_id_of(subject)
+        if not no:
+            warn_of_lost_majority(session.ledger, kind, subject)
         done = actions.vote(session.ledger, kind, subject, request_id, against=no)
     out.text(done.message, done.record.to_json())
 

@@ -14,10 +14,13 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.support.following import PAUSE_S, follow_until_done, print_progress, with_no_wait
+from fabric_fl.cli.support.membership_warnings import warn_of_lost_majority, warn_of_tokens
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
+from fl_chaincode.member_records import DISMISS
 
 if TYPE_CHECKING:
+    from fabric_fl.ledger import FLLedger
     from fabric_fl.network.membership.members import Members, MembershipProposal
     from fl_chaincode.records import Motion
 
@@ -41,6 +44,8 @@ def agree(who: str, words: str | None, inside: bool, no_wait: bool, profile: Pat
         members = _membership_manager(profile, session.ledger)
         path = Path(who)
         question = members.receive_request(path.read_bytes()) if path.is_file() else members.question(who)
+        if question.request is None:
+            _warn_of_dismissal(session.ledger, question.subject)
         if not members.has_agreed(question):
             _confirm_words(question, words)
         motion = members.agree(question, inside=inside)
@@ -72,7 +77,9 @@ def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
     """Vote to dismiss WHO, a member's name or MSP ID. Its records stay, and can be verified as before."""
     with open_session(profile) as session:
         members = _membership_manager(profile, session.ledger)
-        _follow_motion(members, members.dismiss(session.msp_id_of(who)), who, no_wait=no_wait, out=out)
+        subject = session.msp_id_of(who)
+        _warn_of_dismissal(session.ledger, subject)
+        _follow_motion(members, members.dismiss(subject), who, no_wait=no_wait, out=out)
 
 
 @click.command()
@@ -81,6 +88,7 @@ def dismiss(who: str, no_wait: bool, profile: Path, out: Output) -> None:
 @with_output
 def leave(yes: bool, profile: Path, out: Output) -> None:
     """Leave the network permanently. What your organisation owns and has contributed stays on the ledger."""
+    from fabric_fl.reporting.majority import WITHDRAW
     from fabric_fl.workspace import actions
     from hlf.profile import ConnectionProfile
 
@@ -88,6 +96,8 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
     with open_session(profile) as session:
         members = _membership_manager(profile, session.ledger)
         members.check_leaving()
+        warn_of_tokens(session.ledger, session.msp_id)
+        warn_of_lost_majority(session.ledger, WITHDRAW, session.msp_id, ask=False)
         if not yes:
             click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         members.leave()
@@ -112,10 +122,15 @@ def follow(no_wait: bool, profile: Path, out: Output) -> None:
     out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})
 
 
-def _membership_manager(profile: Path, ledger: object) -> Members:
+def _warn_of_dismissal(ledger: FLLedger, subject: str) -> None:
+    warn_of_tokens(ledger, subject)
+    warn_of_lost_majority(ledger, DISMISS, subject)
+
+
+def _membership_manager(profile: Path, ledger: FLLedger) -> Members:
     from fabric_fl.network.membership.members import Members
 
-    return Members(profile, ledger, notify=print_progress)  # type: ignore[arg-type]
+    return Members(profile, ledger, notify=print_progress)
 
 
 def _confirm_words(question: MembershipProposal, heard: str | None) -> None:

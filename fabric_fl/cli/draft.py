@@ -228,12 +228,12 @@ def _prompt_trainers(profile: Path | None) -> tuple[str, ...]:
     registered: tuple[str, ...] = ()
     if profile is not None:
         from fabric_fl.cli.support.session import open_session
+        from fabric_fl.ledger.waiting import available_participants
         from fabric_fl.sdk.names import references
-        from fl_chaincode.records import ACTIVE
 
         with open_session(profile) as session:
             names = references(session.ledger)
-            registered = tuple(names[who.msp_id] for who in session.ledger.participants() if who.status == ACTIVE)
+            registered = tuple(names[who.msp_id] for who in available_participants(session.ledger))
     if not sys.stdin.isatty():
         return registered
     typed = click.prompt("Trainers, separated by commas", default=", ".join(registered) or None, err=True)

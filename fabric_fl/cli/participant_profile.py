@@ -10,10 +10,12 @@ import click
 
 from fabric_fl.cli.data import with_reading
 from fabric_fl.cli.support.files import require_files
+from fabric_fl.cli.support.membership_warnings import warn_of_lost_majority
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.ledger.display_names import joined
+from fl_chaincode.member_records import SUSPEND
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -47,6 +49,7 @@ def suspend(profile: Path, out: Output) -> None:
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
+        warn_of_lost_majority(session.ledger, SUSPEND, session.msp_id, ask=False)  # A stolen key leaves no time.
         done = actions.suspend(session.ledger)
     out.text(done.message, done.record.to_json())
 
@@ -70,14 +73,16 @@ def reinstate(profile: Path, out: Output) -> None:
 def withdraw(yes: bool, profile: Path, out: Output) -> None:
     """End your organisation's participation permanently. What it owns and has contributed stays.
 
-    The keys of its masks and its copies of tables are deleted from its private folder. To be removed from the channel
-    as well, run `consortium leave` instead.
+    The keys of its masks and its copies of tables are deleted from its private folder, and it votes for its own removal
+    from the consortium. To be removed from the channel as well, run `consortium leave` instead.
     """
+    from fabric_fl.reporting.majority import WITHDRAW
     from fabric_fl.workspace import actions
     from hlf.profile import ConnectionProfile
 
     settings = ConnectionProfile.load(profile).participant
     with open_session(profile) as session:
+        warn_of_lost_majority(session.ledger, WITHDRAW, session.msp_id, ask=False)
         if not yes:
             click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)

@@ -11,7 +11,19 @@ from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
 from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.transport import LedgerRefused
-from fl_chaincode.records import ACTIVE, CLOSE, DISMISS, OPEN, WAITING, WITHDRAWN, Decline, Motion, Round, Vote
+from fl_chaincode.records import (
+    ACTIVE,
+    CLOSE,
+    DISMISS,
+    OPEN,
+    WAITING,
+    WITHDRAWN,
+    Decline,
+    Motion,
+    Participant,
+    Round,
+    Vote,
+)
 from fl_chaincode.training.mask_groups import complete_group_members
 from fl_chaincode.training.quorum import current_attestations
 from fl_chaincode.training.repeated_analyses import MIN_RENEWED
@@ -193,12 +205,26 @@ def waits_or_stop(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
 
 def who_left(ledger: FLLedger) -> frozenset[str]:
     """Return the MSP IDs of the organisations that have withdrawn permanently or been dismissed by a majority."""
-    dismissed = {motion.subject for motion in ledger.records(Motion) if motion.kind == DISMISS and motion.carried}
+    dismissed = _dismissed(ledger)
     return frozenset(
         participant.msp_id
         for participant in ledger.participants()
         if participant.status == WITHDRAWN or (participant.status != ACTIVE and participant.msp_id in dismissed)
     )
+
+
+def available_participants(ledger: FLLedger) -> tuple[Participant, ...]:
+    """Return the organisations that a new task names by default: those that are active, and have not been dismissed.
+
+    The vote that releases a dismissed member's tokens makes it active again, but does not bring it back to the channel.
+    """
+    dismissed = _dismissed(ledger)
+    gone = dismissed - set(ledger.consortium().organisations) if dismissed else dismissed
+    return tuple(each for each in ledger.participants() if each.status == ACTIVE and each.msp_id not in gone)
+
+
+def _dismissed(ledger: FLLedger) -> set[str]:
+    return {motion.subject for motion in ledger.records(Motion) if motion.kind == DISMISS and motion.carried}
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:

@@ -97,24 +97,32 @@ class Members:
             self.wrote = True
 
     def consortium_vote(self: Model, who: str, order: dict[str, str]) -> None:
-        require(self.active(who) and who in self.members)
         kind, subject = order["kind"], order["subject"]
         new = {"what": (kind, subject), "votes": set(), "carried": False, "against": set(), "signatures": {}}
         motion = self.motions.get(order["request_id"], new)
         require(motion["what"] == (kind, subject))
+        withdrawn = {each for each in self.status if not self.living(each)}
+        if who not in withdrawn:
+            require(self.active(who) and who in self.members)
+        elif not (kind == "dismiss" and motion["carried"]):
+            own, successor = kind in ("remove", "dismiss") and subject == who, kind in ("add", "admit")
+            require(who in self.members and (own or (successor and len(self.members) == 2)))
+        leaving = withdrawn if kind == "remove" and subject in withdrawn else set()
         signatures = motion["signatures"] | ({who: order["signature"]} if "signature" in order else {})
-        if motion["carried"] or (who in motion["votes"] and not self.majority(motion["votes"])):
+        if motion["carried"] or (who in motion["votes"] and not leaving and not self.majority(motion["votes"])):
             self.wrote = signatures != motion["signatures"]
             motion["signatures"] = signatures
             return
         votes = motion["votes"] | {who}
-        carried = self.majority(votes)
-        if carried:
+        is_out = subject in leaving - self.members
+        carried = is_out or self.majority(votes | leaving)
+        if carried and not is_out:
             self.carry(kind, subject)
+            self.members -= set(sorted(leaving & self.members)[: len(self.members) - 2])
         against = motion["against"] - {who}
         decided = {"what": (kind, subject), "votes": votes, "carried": carried, "against": against}
         self.motions[order["request_id"]] = decided | {"signatures": signatures}
-        self.wrote = True
+        self.wrote = self.motions[order["request_id"]] != motion
 
     def consortium_retract(self: Model, who: str, request: str) -> None:
         require(self.active(who) and request in self.motions and not self.motions[request]["carried"])

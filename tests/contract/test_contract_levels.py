@@ -63,24 +63,26 @@ def decide(voters: list[FLLedger], kind: str, subject: str) -> None:
 # ---------------------------------------------------------------- the mechanism
 
 
-def test_a_call_that_differs_from_level_0_shows_its_level_in_the_read_set():
+@pytest.mark.parametrize("level", range(NEWEST_LEVEL))
+def test_a_call_that_differs_from_an_earlier_level_shows_a_higher_one_in_the_read_set(level):
     class Compared(Market):
         differing = 0
 
         def call(self, who, function, *arguments):
             before = self.ledger.state()
-            dispatch(before, caller(who), function, [*map(argument, arguments)], self.organisations, level=0)
+            dispatch(before, caller(who), function, [*map(argument, arguments)], self.organisations, level=level)
             answer = super().call(who, function, *arguments)
             now = self.last.state
-            assert signed_level(before.reads) == 0
+            assert signed_level(before.reads) <= level
             if (now.reads, now.writes) != (before.reads, before.writes):
-                assert signed_level(now.reads) == NEWEST_LEVEL, function
+                assert signed_level(now.reads) > level, function
                 self.differing += 1
             return answer
 
     market = Compared(4)
     call_everything(market)
-    assert market.differing > 5
+    market.call(ORG1, "consortium:Vote", motion("remove", ORG3, "out"))
+    assert market.differing > (0 if level else 5)
 
 
 @pytest.mark.text
@@ -269,6 +271,95 @@ def test_a_suspension_from_before_the_upgrade_stays_in_force_after_a_withdrawal(
     scenario.ledger.level = 1
     scenario.call(ORG3, "participants:Withdraw")
     scenario.refused("FL-TOKEN-FROZEN", *payment(scenario, ORG3))
+
+
+# ---------------------------------------------------------------- withdrawn members
+
+
+def withdrawn(count: int, *gone: str, level: int = NEWEST_LEVEL) -> Scenario:
+    """A consortium of which some have withdrawn under level 1, and which has been upgraded to `level` since."""
+    scenario = Earlier(count)
+    scenario.ledger.level = 1
+    for who in gone:
+        scenario.call(who, "participants:Withdraw")
+    scenario.ledger.level = level
+    return scenario
+
+
+def members_of(scenario: Scenario) -> list[str]:
+    return scenario.read("consortium:Read")["organisations"]
+
+
+def test_earlier_withdrawals_count_as_votes_to_remove_all_that_have_withdrawn():
+    scenario = withdrawn(4, ORG3, ORG4, level=1)
+    scenario.refused("FL-PARTICIPANT-INACTIVE", ORG3, "consortium:Vote", motion("remove", ORG3))
+    for who in (ORG1, ORG2):
+        for request, subject in (("m", ORG3), ("n", ORG4)):
+            assert not scenario.call(who, "consortium:Vote", motion("remove", subject, request))["carried"]
+    scenario.ledger.level = 2
+    assert scenario.call(ORG1, "consortium:Vote", motion("remove", ORG3))["carried"]
+    assert members_of(scenario) == [ORG1, ORG2]
+    assert scenario.call(ORG1, "consortium:Vote", motion("remove", ORG4, "n"))["carried"]
+    assert list(scenario.last.state.writes) == ["motion/n"]
+
+
+@pytest.mark.parametrize("kind", ["remove", "dismiss"])
+def test_a_member_that_withdrew_earlier_votes_for_its_own_exit_and_counts_once(kind):
+    scenario = withdrawn(5, ORG5)
+    carried = [scenario.call(who, "consortium:Vote", motion(kind, ORG5))["carried"] for who in (ORG5, ORG1, ORG2)]
+    assert carried == [False, False, True]
+    assert ORG5 not in members_of(scenario)
+
+
+@pytest.mark.parametrize(
+    ("kind", "subject"),
+    [
+        *(("remove", ORG2), ("dismiss", ORG2), ("suspend", ORG2), ("add", "Org6MSP"), ("admit", "Org6MSP")),
+        *(("dismiss", ORG4), ("suspend", ORG4), ("reinstate", ORG5), ("orderers", ORG5), ("cancel", TASK)),
+    ],
+)
+def test_a_withdrawal_is_no_vote_for_anything_else(kind, subject):
+    scenario = withdrawn(5, ORG3, ORG4, ORG5)
+    assert not scenario.call(ORG1, "consortium:Vote", motion(kind, subject))["carried"]
+    scenario.refused("FL-PARTICIPANT-INACTIVE", ORG5, "consortium:Vote", motion(kind, subject))
+
+
+def test_a_minority_cannot_keep_the_withdrawn_member_whose_earlier_vote_it_needs():
+    scenario, grant = Scenario(5), {"request_id": "g", "to": ORG1, "amount": 100}
+    scenario.call(ORG3, "tokens:Issue", grant)
+    for who in (ORG3, ORG4, ORG5):
+        scenario.call(who, "participants:Withdraw")
+    for subject in (ORG4, ORG5):
+        scenario.call(ORG1, "consortium:Vote", motion("remove", subject, subject.lower()))
+    assert not scenario.call(ORG1, "tokens:Issue", grant)["issued"]
+    assert scenario.call(ORG2, "tokens:Issue", grant)["issued"]
+
+
+def test_the_last_member_decides_nothing_alone_but_can_get_a_successor_for_a_withdrawn_one():
+    scenario = withdrawn(3, ORG2, ORG3)
+    scenario.call(ORG1, "consortium:Vote", motion("remove", ORG2))
+    assert members_of(scenario) == [ORG1, ORG3]
+    scenario.refused("FL-CONSORTIUM-SMALL", ORG1, "consortium:Vote", motion("remove", ORG3, "n"))
+    admission = motion("admit", ORG4, "new")
+    assert not scenario.call(ORG1, "consortium:Vote", admission)["carried"]
+    scenario.refused("FL-PARTICIPANT-INACTIVE", ORG2, "consortium:Vote", admission)
+    assert scenario.call(ORG3, "consortium:Vote", admission)["carried"]
+    scenario.call(ORG4, "participants:Register", {"name": "x", "admission": "new"})
+    scenario.call(ORG1, "consortium:Vote", motion("remove", ORG3, "n"))
+    assert members_of(scenario) == [ORG1, ORG4]
+
+
+def test_a_removed_member_signs_a_dismissal_once_it_is_carried_but_only_ten_times():
+    scenario = withdrawn(4, ORG3, ORG4)
+    scenario.call(ORG1, "consortium:Vote", motion("remove", ORG3, "out"))
+    dismissal = motion("dismiss", ORG4)
+    for who in (ORG1, ORG2):
+        scenario.refused("FL-PARTICIPANT-INACTIVE", ORG3, "consortium:Vote", dismissal)
+        scenario.call(who, "consortium:Vote", dismissal)
+    for number in range(10):
+        signed = scenario.call(ORG3, "consortium:Vote", dismissal | {"signature": f"s{number}"})
+    assert (signed["votes"], signed["signatures"]) == ([ORG1, ORG2], {ORG3: "s9"})
+    scenario.refused("FL-MOTION-LIMIT", ORG3, "consortium:Vote", dismissal | {"signature": "again"})
 
 
 # ---------------------------------------------------------------- newcomers and repeated votes

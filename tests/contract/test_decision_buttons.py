@@ -226,6 +226,21 @@ def test_a_vote_can_be_repeated_once_the_votes_are_a_majority_of_fewer_members(p
     assert "Suspend Org4MSP: for it are Org1MSP, Org3MSP; carried." in person.press(*again)
 
 
+def test_pages_warn_before_a_step_that_ends_all_votes_or_leaves_tokens_behind(pages, market):
+    market.mint(ORG2, 373)
+    market.carry("suspend", ORG4)
+    for kind in ("suspend", "dismiss"):
+        market.call(ORG1, "consortium:Vote", {"request_id": kind, "kind": kind, "subject": ORG2})
+    pages.follow()
+    person = Visitor(pages)
+    said = person.read("/members").said
+    assert said.count("After this, no vote can pass") == said.count("holds 373 tokens") == 1
+    assert "no vote can pass" not in person.read("/members/leave").said
+    market.call(ORG2, "participants:Withdraw")
+    pages.follow()
+    assert "a decision needs 2 of 2 members, and 1 can vote" in person.read("/members/leave").said
+
+
 def test_leave_page_says_which_data_remain_before_the_organisation_leaves(pages, market):
     market.declare(ORG3)
     pages.follow()

@@ -56,6 +56,16 @@ def test_a_ledger_verifies_whose_first_call_under_the_new_level_writes_nothing(e
     assert verify(endorsers.exported()).findings == ()
 
 
+def test_a_ledger_verifies_whose_withdrawn_member_is_removed_after_the_upgrade(endorsers):
+    first, _, third = endorsers.tasks.ledgers.values()
+    endorsers.apply(1)
+    third.withdraw()
+    assert not first.vote_on_motion("out", "remove", "Org3MSP").carried
+    endorsers.apply(2)
+    assert first.vote_on_motion("out", "remove", "Org3MSP").carried
+    assert verify(endorsers.exported()).findings == ()
+
+
 def test_a_transaction_under_an_earlier_level_than_one_before_it_is_a_finding(endorsers):
     for level in (0, 1, 0):
         endorsers.vote(level)

@@ -82,3 +82,15 @@ def test_each_missing_step_is_named_in_turn(network, monkeypatch):
     network.kill("fl-org2")
     assert "too few organisations endorse" in problems(folder)
     assert "your peer gets no answer from it" in problems(network.organization("org2"))
+
+
+def test_doctor_warns_while_too_few_members_can_vote():
+    with Network(2) as network, network.gateway("org2") as gateway:
+        doctor = ["doctor", "--profile", str(network.organization("org1"))]
+        ledger = FLLedger.on(gateway.network("fl"))
+        ledger.init_consortium()
+        ledger.register("Second")
+        assert "ok       votes" in CliRunner().invoke(main, doctor).stdout
+        ledger.suspend()
+        warning = "warning  votes: no vote can pass: a decision needs 2 of 2 members, and 1 can vote"
+        assert warning in CliRunner().invoke(main, doctor).stdout

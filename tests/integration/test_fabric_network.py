@@ -166,7 +166,7 @@ def test_the_doctor_finds_nothing_on_a_sound_network(folder, up):
         for name in (
             *("Fabric's programs", "one version of Fabric", "disk", "certificates", "endorsement policy", "processes"),
             *("clocks", "orderers", "listed policies", "heights", "approvals", "contract", "endorsement"),
-            *("blob stores", "jobs"),
+            *("votes", "blob stores", "jobs"),
         )
     ]
 

@@ -6,6 +6,8 @@ removes it from the voter's to-do list, and cannot block it.
 
 ``add`` and ``remove`` change the consortium. ``admit``, ``dismiss`` and ``orderers`` concern Fabric's channel, which
 the contract cannot change: they collect the administrators' signatures for the channel's configuration update.
+
+A withdrawal is a vote to remove all members that have withdrawn, and for nothing else.
 """
 
 import re
@@ -30,12 +32,13 @@ from fl_chaincode.records import (
     SUSPEND,
     Consortium,
     Motion,
+    Participant,
 )
 from fl_chaincode.state import Reader, Writer
 from fl_chaincode.training import cancellation
 
 MIN_MEMBERS = 2  # A single member would decide everything.
-MAX_OWN_CHANGES = 10  # So often can a member change its vote on one motion against itself.
+MAX_OWN_CHANGES = 10  # So often can a member change its vote on one motion against itself, or after it withdrew.
 _AGAINST_SUBJECT = (SUSPEND, REMOVE, DISMISS)
 _MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with its certificate
 
@@ -80,15 +83,25 @@ def motion_order(what: str, text: str) -> MotionOrder:
         )
 
 
+def vote_keys(_caller: Caller, order: MotionOrder) -> list[str]:
+    """Return the keys that every vote for a motion reads."""
+    return [Consortium.key_of(), Motion.key_of(order.request_id)]
+
+
 def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     """Vote for a motion; the vote that completes the majority of the consortium carries it out.
 
     Signatures are still accepted afterwards, because the channel may require more of them than there were votes. A
     repeated vote counts the votes again, because they may have become a majority of a smaller consortium.
+
+    A withdrawn member may only vote for its own removal or dismissal, sign a dismissal that is carried, and vote for a
+    new member if the consortium is too small to remove it.
     """
-    members = access.consortium(state)
-    access.check_member(members, caller.msp_id)
-    stored = state.get(Motion, order.request_id)
+    members, stored = access.consortium(state), state.get(Motion, order.request_id)
+    if not access.has_withdrawn(state, caller.msp_id):
+        access.check_member(members, caller.msp_id)
+    elif not _is_open_to_withdrawn(members, caller.msp_id, order, stored):
+        raise FLError("FL-PARTICIPANT-INACTIVE", f"{caller.msp_id} is withdrawn")
     about = (order.kind, order.subject, order.attachment, order.operator)
     if stored is not None and (stored.kind, stored.subject, stored.attachment, stored.operator) != about:
         raise FLError("FL-CONFLICT", f"the motion {order.request_id} is about something else")
@@ -96,15 +109,42 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
         _check_request_id(state, caller, order)
     votes = stored.votes if stored else ()
     signatures = _with_signature(stored, caller.msp_id, order.signature)
-    if stored is not None and (stored.carried or not consortium.is_counted(state, members, votes, caller.msp_id)):
+    is_carried = stored is not None and stored.carried
+    withdrawn = () if is_carried else _withdrawn_to_remove(state, members, order)
+    if stored is not None and (
+        is_carried or not (withdrawn or consortium.is_counted(state, members, votes, caller.msp_id))
+    ):
         return _put_if_changed(state, caller, stored, replace(stored, signatures=signatures))
     votes = tuple(sorted(frozenset((*votes, caller.msp_id))))
-    carried = members.is_majority(votes)
+    is_removed = bool(withdrawn) and order.subject not in members.organisations
+    carried = is_removed or members.is_majority(frozenset((*votes, *withdrawn)))
     against = _other_opponents(stored.against if stored else None, caller.msp_id)
     motion = Motion(order.request_id, *about[:2], votes, carried, against, order.attachment, signatures, order.operator)
-    if carried:
-        _carry_out(state, members, motion)
+    if carried and not is_removed:
+        _carry_out(state, members, motion, withdrawn)
     return _put_if_changed(state, caller, stored, motion)
+
+
+def _is_open_to_withdrawn(members: Consortium, voter: str, order: MotionOrder, stored: Motion | None) -> bool:
+    """Return whether a withdrawn organisation may cast a vote. It may cast those without which the others are stuck."""
+    if stored is not None and stored.carried and stored.kind == DISMISS:
+        return True  # The channel counts its administrator until it is dismissed, so its signature may be needed.
+    is_own_exit = order.kind in (REMOVE, DISMISS) and order.subject == voter
+    is_for_successor = order.kind in (ADD, ADMIT) and len(members.organisations) <= MIN_MEMBERS
+    return voter in members.organisations and (is_own_exit or is_for_successor)
+
+
+def _withdrawn_to_remove(state: Writer, members: Consortium, order: MotionOrder) -> tuple[str, ...]:
+    """Return the subject of a motion to remove a withdrawn member, and then all other withdrawn members.
+
+    They count as voting for it, and it removes them all. If it removed only its subject, a minority could choose whose
+    earlier votes still count. For any other motion, the result is empty.
+    """
+    if order.kind != REMOVE or not state.has_level(2) or not access.has_withdrawn(state, order.subject):
+        return ()
+    others = _other_voters(members.organisations, order.subject)
+    state.prefetch(Participant.key_of(member) for member in others)
+    return (order.subject, *(member for member in others if access.has_withdrawn(state, member)))
 
 
 def _check_request_id(state: Writer, caller: Caller, order: MotionOrder) -> None:
@@ -154,13 +194,17 @@ def _read_undecided_motion(state: Writer, request_id: str) -> Motion:
 
 
 def _put_if_changed(state: Writer, caller: Caller, stored: Motion | None, motion: Motion) -> Motion:
-    """Write a changed motion. Each change invalidates the votes on their way, so its subject has only a few."""
+    """Write a changed motion. Each change invalidates the votes on their way, so its subject has only a few.
+
+    So has a withdrawn organisation, which a suspension would not stop.
+    """
     if motion == stored:
         return motion
-    is_counted = motion.kind in _AGAINST_SUBJECT and motion.subject == caller.msp_id and state.has_level(1)
+    is_subject = motion.kind in _AGAINST_SUBJECT and motion.subject == caller.msp_id and state.has_level(1)
+    is_counted = is_subject or access.has_withdrawn(state, caller.msp_id)
     if is_counted and not tallies.count_change(state, caller.msp_id, motion.key, MAX_OWN_CHANGES):
         often = f"{caller.msp_id} has changed its vote {MAX_OWN_CHANGES} times"
-        raise FLError("FL-MOTION-LIMIT", f"{often} on the motion {motion.request_id}, which is about itself")
+        raise FLError("FL-MOTION-LIMIT", f"{often} on the motion {motion.request_id}")
     state.put(motion)
     return motion
 
@@ -174,7 +218,7 @@ def _other_opponents(against: tuple[str, ...] | None, organisation: str) -> tupl
     return _other_voters(against or (), organisation) or None
 
 
-def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
+def _carry_out(state: Writer, members: Consortium, motion: Motion, withdrawn: tuple[str, ...]) -> None:
     """Apply a carried motion. An admitted organisation becomes a member later, in `participants.register`."""
     if motion.kind == ADD:
         if motion.subject in members.organisations:
@@ -183,7 +227,7 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
         _set_members(state, members, (*members.organisations, motion.subject))
     elif motion.kind == REMOVE:
         access.check_member(members, motion.subject)
-        _remove_consortium_member(state, members, motion.subject)
+        _remove_members(state, members, withdrawn or (motion.subject,))
     elif motion.kind == SUSPEND:
         participants.suspend_by_majority(state, motion.subject)
     elif motion.kind == REINSTATE:
@@ -193,15 +237,17 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion) -> None:
     elif motion.kind == DISMISS:
         participants.dismiss_by_majority(state, motion.subject)
         if motion.subject in members.organisations:
-            _remove_consortium_member(state, members, motion.subject)
+            _remove_members(state, members, (motion.subject,))
     elif motion.kind == CANCEL:
         cancellation.force(state, motion.subject)
 
 
-def _remove_consortium_member(state: Writer, members: Consortium, organisation: str) -> None:
-    if len(members.organisations) <= MIN_MEMBERS:
+def _remove_members(state: Writer, members: Consortium, leaving: tuple[str, ...]) -> None:
+    """Remove the first of these members, and as many of the others as the consortium can lose."""
+    spare = len(members.organisations) - MIN_MEMBERS
+    if spare <= 0:
         raise FLError("FL-CONSORTIUM-SMALL", f"a consortium has at least {MIN_MEMBERS} members")
-    _set_members(state, members, _other_voters(members.organisations, organisation))
+    _set_members(state, members, tuple(member for member in members.organisations if member not in leaving[:spare]))
 
 
 def _set_members(state: Writer, members: Consortium, organisations: tuple[str, ...]) -> None:

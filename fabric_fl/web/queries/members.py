@@ -71,7 +71,9 @@ def members(reading: Snapshot) -> MemberList:
         participants=listed,
         unregistered=tuple(organisation for organisation in voting if organisation not in known),
         majority=len(voting) // 2 + 1,
-        motions=tuple(motion for motion in json_under(reading, Motion) if not motion["carried"] and motion["votes"]),
+        motions=tuple(
+            motion.to_json() for motion in records_under(reading, Motion) if motion.is_open(Consortium(voting))
+        ),
     )
 
 

@@ -1,4 +1,4 @@
-"""A network that the last release of level 0 founded is upgraded during a task, whose jobs stay on that release."""
+"""A network that an earlier release founded is upgraded during a task, whose jobs stay on that release."""
 
 from __future__ import annotations
 
@@ -22,11 +22,16 @@ from fabric_fl.network.membership.consortium_writer import render_consortium
 from fl_chaincode.records import ChangedProfile, Participant, Vote
 from hlf.gateway import connect
 
-RELEASE = "4c1614df"
-pytestmark = [
-    pytest.mark.skipif(not is_in_history(RELEASE), reason=f"this checkout's history lacks {RELEASE}"),
-    pytest.mark.timeout(900),
-]
+WRITES = {"4c1614df": [(1 + 7, 2), (1 + 7 + 5, 2)], "84b5dc81": [(1 + 5, 1), (1 + 5, 1)]}
+"""For the last releases of levels 0 and 1, how often a profile and a vote are written before and after the upgrade."""
+pytestmark = pytest.mark.timeout(900)
+
+
+@pytest.fixture(params=WRITES)
+def release(request: pytest.FixtureRequest) -> str:
+    if not is_in_history(request.param):
+        pytest.skip(f"this checkout's history lacks {request.param}")
+    return request.param
 
 
 @pytest.fixture(params=["devnet", pytest.param("fabric", marks=needs_fabric)])
@@ -35,9 +40,9 @@ def engine(request: pytest.FixtureRequest) -> str:
 
 
 @pytest.fixture
-def operator(engine: str, tmp_path: Path) -> Iterator[Company]:
+def operator(release: str, engine: str, tmp_path: Path) -> Iterator[Company]:
     """The operator of a running network, which has the release in its folder `installed`."""
-    variables = {"ENGINE": engine, "PYTHONPATH": str(unpack(RELEASE, tmp_path / "installed"))}
+    variables = {"ENGINE": engine, "PYTHONPATH": str(unpack(release, tmp_path / "installed"))}
     operator = Company("org1", Folder(tmp_path), variables=variables)
     operator.agree(render_consortium(Consortium.default(3).on_free_ports()))
     try:
@@ -48,9 +53,9 @@ def operator(engine: str, tmp_path: Path) -> Iterator[Company]:
 
 
 @pytest.fixture
-def members(operator: Company, engine: str, tmp_path: Path) -> Iterator[Companies]:
+def members(operator: Company, release: str, engine: str, tmp_path: Path) -> Iterator[Companies]:
     """The members, whose jobs and commands are those of the release."""
-    variables = {"ENGINE": engine, "PYTHONPATH": str(unpack(RELEASE, tmp_path / "kept"))}
+    variables = {"ENGINE": engine, "PYTHONPATH": str(unpack(release, tmp_path / "kept"))}
     made = Companies({name: Company(name, operator.machine, variables=variables) for name in FOUNDERS})
     with ExitStack() as stack:
         for member in made.values():
@@ -58,7 +63,9 @@ def members(operator: Company, engine: str, tmp_path: Path) -> Iterator[Companie
         yield made
 
 
-def test_the_task_goes_on_its_export_verifies_and_the_release_cannot_return(operator, members, engine, tmp_path):
+def test_the_task_goes_on_its_export_verifies_and_the_release_cannot_return(
+    release, operator, members, engine, tmp_path
+):
     def await_models(more: int) -> None:
         wanted = ledger.latest_model("long").j + more
         wait_for(lambda: ledger.latest_model("long").j >= wanted, 240)
@@ -81,11 +88,11 @@ def test_the_task_goes_on_its_export_verifies_and_the_release_cannot_return(oper
         members.create("long", FOUNDERS, rounds=5000, horizon_rounds=5000, patience_s=30, sending="sealed")
         jobs = [member.takes_part("long", 1) for member in members.values()]
         await_models(1)
-        assert make_calls_that_level_1_corrects("before") == (1 + 7, 2)
+        assert make_calls_that_level_1_corrects("before") == WRITES[release][0]
 
         shutil.rmtree(tmp_path / "installed")  # as `pip install` of the present release
         operator.shell("fabric-fl network upgrade" if engine == "fabric" else "fabric-fl network up")
-        assert make_calls_that_level_1_corrects("after") == (1 + 7 + 5, 2)
+        assert make_calls_that_level_1_corrects("after") == WRITES[release][1]
         await_models(2)
 
         assert ledger.latest_model("long").included == ("Org1MSP", "Org2MSP", "Org3MSP")
@@ -96,9 +103,8 @@ def test_the_task_goes_on_its_export_verifies_and_the_release_cannot_return(oper
 
         back = members["org1"].shell(f"fabric-fl network {'upgrade' if engine == 'fabric' else 'up'}", check=False)
         assert back.returncode
-        assert ("the installed one is earlier" if engine == "fabric" else "has schema 2") in " ".join(
-            back.stderr.split()
-        )
+        reason = "has schema 2" if (release, engine) == ("4c1614df", "devnet") else "the installed one is earlier"
+        assert reason in " ".join(back.stderr.split())
 
         ledger.cancel_task("long")
         assert finish(jobs, 170) == {ledger.latest_model("long").digest}

@@ -1,20 +1,28 @@
 #!/bin/sh
 # Check a task from the query results that docs/audit.md saves: sh audit.sh FOLDER
-# Needs jq, bc and sha256sum. Exit code: 0 all matches, 1 something differs, 3 files are missing, 4 no check was made.
+# Needs jq, bc and sha256sum. Exit code: 0 all matches, 1 something differs or is unpaid, 3 files are missing, 4 no check was made.
 set -eu
 work=$(mktemp -d)
 status=4
 trap 'rm -rf "$work"; exit $status' EXIT
 cd "${1:?Name the folder with the saved query results.}"
 
-# Runs a jq program for each committed round, with its records. Names and numbers are checked before bc reads them.
-each_round() {
+if_saved() { if [ -f "$1" ]; then echo "$1"; else echo /dev/null; fi; }
+
+# Runs a jq program with the saved records. Names and numbers are checked before bc reads them.
+with_records() {
   jq -nr --slurpfile task task.json --slurpfile rounds rounds.json --slurpfile models models.json \
-    --slurpfile scores scores.json --slurpfile updates updates.json --slurpfile attestations attestations.json '
+    --slurpfile scores scores.json --slurpfile updates updates.json --slurpfile attestations attestations.json \
+    --slurpfile elections "$(if_saved elections.json)" --slurpfile consortium "$(if_saved consortium.json)" '
     def word: if test("\\A[A-Za-z0-9._-]+\\z") then . else error("not a name or digest: \(.)") end;
     def int: if type == "number" and . == floor then . else error("not an integer: \(.)") end;
     def one(f): [f] | if length == 1 then .[0] else error("a record is missing, or was saved twice") end;
-    $task[0] as $task | $scores[0] as $scores | $rounds[0][] | select(.status == "committed") as $round
+    $task[0] as $task | $scores[0] as $scores | '"$1"
+}
+
+# Runs a jq program for each committed round, with its records.
+each_round() {
+  with_records '$rounds[0][] | select(.status == "committed") as $round
     | (.number | int) as $n | one($models[0][] | select(.round == $n)) as $model
     | one($scores.rounds[] | select(.round == $n)).settlement as $settlement
     | [$attestations[][] | select(.attestation | .round == $n and .attempt == $model.attempt
@@ -38,8 +46,25 @@ each_round '($round.validators - ($round.validators - [$agreeing[].attestation.o
   | select(($agree | length) < ($round.q | int) or $model.attested_by + $settlement.scorers - $agree != [])
   | "DIFFERS round \($n): only \($agree) attested the committed result"' >> "$work/differs"
 
+# The quorum is a majority of the validators. Both are the task's, until a quorum elects others for the next term.
+with_records '[$elections[].records[].record] as $votes
+  | foreach ($rounds[0] | sort_by(.number)[]) as $round ({now: ($task | {validators, q, term: 0})};
+      .now as $before | .now = ($round | {validators, q, term})
+      | ([$votes[] | select(.term == $before.term and .validators == $round.validators and .q == $round.q)
+          | .organisation | select(IN($before.validators[]))] | unique | length) as $electors
+      | .is_allowed = (.now == $before or ($round.term == $before.term + 1 and $electors >= $before.q));
+    "DIFFERS round \($round.number | int): the quorum of \($round.q | int) among \($round.validators) is "
+    + ((select(.is_allowed | not) | "not that of the task, and was not elected"),
+       (select(2 * $round.q <= ($round.validators | length)) | "no majority")))' >> "$work/differs"
+with_records '[$models[0][] | select(.j > 0).round] - [$rounds[0][] | select(.status == "committed").number]
+  | "DIFFERS round \(.[] | int): it has a model, but is not committed"' >> "$work/differs"
+each_round '($consortium[0].organisations // empty) as $members | ($members - ($members - [$agreeing[].attestation.organisation])) as $agree
+  | select(2 * ($agree | length) <= ($members | length))
+  | "WARNING round \($n): only \($agree | length) of the \($members | length) present members attested it"' > "$work/warnings"
+
 # 3. Scores, contributions and payments, by the rules of docs/protocol.md. jq sorts the scores and writes a program
 # for bc, because products of scores are too large for jq's floating point. Arrays are indexed by trainer.
+each_round 'select($settlement | not) | "DIFFERS round \($n): it is committed, but has not been scored and paid"' >> "$work/differs"
 cat > "$work/program" <<'END'
 define min(a, b) { if (a < b) return (a); return (b); }
 define max(a, b) { if (a > b) return (a); return (b); }
@@ -114,8 +139,9 @@ each_round '$settlement // empty | "round \($n): share \(.share)",
 grep -Fvxf "$work/recomputed" "$work/recorded" | sed 's/^/DIFFERS the ledger has  /' >> "$work/differs"
 grep -Fvxf "$work/recorded" "$work/recomputed" | sed 's/^/DIFFERS the scores give /' >> "$work/differs"
 
-cat "$work/missing" "$work/differs"
+cat "$work/warnings" "$work/missing" "$work/differs"
 if [ -s "$work/differs" ]; then status=1; exit; fi
 echo "Quorums hold; $(($(wc -l < "$work/digests") - $(wc -l < "$work/missing"))) files match their digests;" \
   "$(($(wc -l < "$work/recorded"))) shares, scores, contributions and payments follow from the opened scores."
+echo "Not checked: signatures, that each model is the sum of its updates, that scores were measured honestly, and balances."
 if [ -s "$work/missing" ]; then status=3; else status=0; fi

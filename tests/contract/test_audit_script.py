@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from contract_scenario import ORG1, Scenario
+from contract_scenario import ORG1, ORG2, ORG3, Scenario
 from organisations import TASK as TRAINED
 from soaking import times
 from specifications import ORGANISATIONS, TASK
@@ -27,6 +27,9 @@ def save(folder, task, read):
         **{each: f"{each}:List" for each in ("rounds", "models", "scores")},
     }.items():
         (folder / f"{name}.json").write_text(json.dumps(read(function, task)))
+    (folder / "consortium.json").write_text(json.dumps(read("consortium:Read")))
+    page = json.dumps({"kind": "election", "where": {"task": task}, "size": 1000})
+    (folder / "elections.json").write_text(json.dumps(read("records:Page", page)))
     numbers = [str(each["number"]) for each in read("rounds:List", task)]
     for name in ("updates", "attestations"):
         (folder / f"{name}.json").write_text("\n".join(json.dumps(read(f"{name}:List", task, n)) for n in numbers))
@@ -66,7 +69,7 @@ def played(draw, rule, largest, groups=0):
     return scenario
 
 
-def play(scenario, draw, number, rule, largest):
+def play(scenario, draw, number, rule, largest, *, is_late=True):
     round_ = scenario.round(number)
     units = [group[0] for group in round_.get("groups", ())] or round_["selected"]
     if "groups" in round_:
@@ -86,7 +89,7 @@ def play(scenario, draw, number, rule, largest):
         for who in round_["validators"]
     }
     *early, late = draw.sample(round_["validators"], len(given))
-    for who in early:
+    for who in early if is_late else given:
         scenario.attest(who, number, **({} if rule == "none" else given[who]))
     scenario.call(ORG1, "rounds:Commit", TASK, number, scenario.aggregate(number))
     if rule == "none":
@@ -111,6 +114,72 @@ def test_audit_script_recomputes_the_contracts_payments_exactly(tmp_path, rule, 
 
         assert status == 3, (seed, lines)  # These updates have no files.
         assert lines[0].startswith("Quorums hold; 0 files")
+
+
+def edit(file, alter):
+    records = json.loads(file.read_text())
+    alter(records)
+    file.write_text(json.dumps(records))
+
+
+def test_a_committed_round_that_is_not_paid_fails(tmp_path):
+    scenario = Scenario(3)
+    scenario.create(budget=900)
+    scenario.submit_and_reveal(1)
+    for validator in (ORG1, ORG2):
+        scenario.attest(validator, 1)
+    scenario.call(ORG1, "rounds:Commit", TASK, 1, scenario.aggregate(1))
+    save(tmp_path, TASK, scenario.read)
+
+    assert audit(tmp_path) == (1, ["DIFFERS round 1: it is committed, but has not been scored and paid"])
+
+
+@pytest.fixture
+def elected(tmp_path):
+    """The records of a task whose three validators, with a quorum of three, elected a quorum of two for round 2."""
+    scenario = Scenario(3)
+    scenario.create(q=3, budget=0, scoring={"rule": "none", "cap_percent": 200})
+    for who in (ORG1, ORG2, ORG3):
+        scenario.call(who, "validators:Vote", TASK, {"term": 0, "validators": [ORG1, ORG2, ORG3], "q": 2})
+    for number in (1, 2):
+        play(scenario, random.Random(0), number, "none", 9, is_late=False)
+    save(tmp_path, TASK, scenario.read)
+    return tmp_path
+
+
+def test_a_quorum_below_the_tasks_fails_unless_a_quorum_has_elected_it(elected):
+    assert audit(elected)[0] == 3
+
+    edit(elected / "elections.json", lambda page: page["records"].pop())
+
+    validators = '["Org1MSP","Org2MSP","Org3MSP"]'
+    assert audit(elected) == (
+        1,
+        [f"DIFFERS round 2: the quorum of 2 among {validators} is not that of the task, and was not elected"],
+    )
+
+
+@pytest.mark.parametrize(
+    ("changes", "complaint"),
+    [
+        ({"q": 2}, "is not that of the task"),
+        ({"q": 1}, "is no majority"),
+        ({"validators": [ORG1, ORG2, ORG3, "Org4MSP"]}, "is not that of the task"),
+        ({"status": "aborted"}, "it has a model, but is not committed"),
+    ],
+)
+def test_a_round_with_another_quorum_fails(elected, changes, complaint):
+    edit(elected / "rounds.json", lambda rounds: rounds[0].update(changes))
+
+    status, lines = audit(elected)
+
+    assert (status, any(line.startswith("DIFFERS round 1") and complaint in line for line in lines)) == (1, True), lines
+
+
+def test_a_model_that_no_majority_of_the_members_attested_gets_a_warning(elected):
+    edit(elected / "consortium.json", lambda record: record["organisations"].extend(["A", "B", "C"]))
+
+    assert audit(elected)[1][0] == "WARNING round 1: only 3 of the 6 present members attested it"
 
 
 def change(file, old, new):
@@ -139,7 +208,9 @@ def test_audit_script_detects_altered_records_and_files(consortium, tmp_path):
         0,
         [
             "Quorums hold; 4 files match their digests; "
-            "13 shares, scores, contributions and payments follow from the opened scores."
+            "13 shares, scores, contributions and payments follow from the opened scores.",
+            "Not checked: signatures, that each model is the sum of its updates, "
+            "that scores were measured honestly, and balances.",
         ],
     )
     assert altered(update, lambda file: (file.unlink(), file.write_bytes((sound / update).read_bytes() + b" "))) == (

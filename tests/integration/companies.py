@@ -221,6 +221,14 @@ class Companies(dict[str, Company]):
             printed, errors = process.communicate(timeout=240)
             assert process.returncode == 0, f"{heading}: {script}\n{printed}\n{errors}"
 
+    def verdict(self, company: str, file: str, roots: Sequence[str]) -> dict[str, Any]:
+        """Return what `models verify` says of a company's file, given the root certificates of these companies."""
+        folders = [self[name].machine.folder / ".network" / name / "msp" / "cacerts" for name in roots]
+        pems = [root.read_text() for folder in folders for root in folder.iterdir()]
+        (self[company].machine.folder / "given.pem").write_text("".join(pems))
+        verify = f"fabric-fl models verify {file} --roots given.pem --format json"
+        return json.loads(self[company].shell(verify, check=False).stdout)
+
     def train(self, task: str, members: Sequence[str], **changes: Any) -> set[str]:
         """Have members train a task to its end; return the digests that their jobs give."""
         self.create(task, members, **changes)

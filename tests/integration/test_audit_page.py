@@ -62,6 +62,18 @@ def test_every_command_of_the_audit_page_prints_what_the_page_says(folder: Path)
             assert pattern(step.shown).fullmatch(said), f"{step.text}\nprinted\n{printed}"
 
 
+def test_a_query_fails_if_the_second_peer_answers_differently(folder: Path) -> None:
+    # The shell prefers this function to the program of the same name.
+    lying = 'peer() { command peer "$@" | if [[ $* == *$second.pem* ]]; then sed s/900/901/; else cat; fi; }'
+
+    with Shell(folder, {"PATH": "/usr/bin:/bin", "HOME": str(folder)}) as auditor:
+        auditor.run(STEPS[0].text + lying)
+        printed = auditor.run("""ask '"tokens:TotalSupply"' || echo failed""")
+
+    assert printed.out == "failed\n"
+    assert re.fullmatch('DIFFERS peer0.org. and peer0.org. answer "tokens:TotalSupply" differently\n', printed.errors)
+
+
 def test_without_the_stock_cli_fabric_fl_audit_prints_the_same_records(folder: Path) -> None:
     programs = os.pathsep.join(sorted({str(find_program(name, os.environ).parent) for name in ("peer", "configtxgen")}))
     home = folder / ".network"

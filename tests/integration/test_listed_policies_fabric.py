@@ -80,6 +80,16 @@ def test_the_founder_lists_itself_then_a_newcomer_and_no_guest_as_an_endorser(si
     assert org4.query("participants:Read", "Org4MSP")["status"] == "active"
 
 
+def test_a_guests_model_file_verifies_with_the_roots_of_the_members_that_run_peers(sites: Companies) -> None:
+    assert len(sites.train("first", ("org1", "org2"), rounds=1, min_updates=2, patience_s=120)) == 1
+
+    sites["org4"].shell(f"fabric-fl models export first --out first.npz {OWN}")
+
+    verdict = sites.verdict("org4", "first.npz", roots=("org1", "org2"))
+    assert verdict["holds"], verdict
+    assert (verdict["model"], verdict["signed_by"], verdict["members_without_root"]) == (1, ["Org1MSP", "Org2MSP"], [])
+
+
 def test_doctor_finds_a_member_that_was_added_by_hand_and_relist_adds_it(sites: Companies) -> None:
     org1, org2, _ = sites.values()
     group = member_group(Organization.create("org3", "Org3MSP"), ("localhost", 1))

@@ -6,12 +6,14 @@ The tests build on each other, in the order of this file.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from companies import OWN, Companies, Company, Folder, finish_all, lists_of
+from companies import FOUNDERS, OWN, Companies, Company, Folder, finish_all, lists_of
 from fabric_programs import needs_fabric
+from pages import ROOT, Page, Shell, activated
 from waiting import wait_for
 
 from fabric_fl.network.directory import Home
@@ -144,6 +146,16 @@ def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(s
     commits_without(org1, org3, "Rejoined")
 
 
+def test_the_three_members_peers_sign_a_model_file(sites: Companies) -> None:
+    assert len(sites.train("earlier", FOUNDERS, rounds=1, patience_s=120)) == 1
+
+    def is_signed_by_all() -> bool:  # An export waits only briefly once it has a majority.
+        sites["org2"].shell(f"rm -f earlier.npz; fabric-fl models export earlier --out earlier.npz {OWN}")
+        return len(sites.verdict("org2", "earlier.npz", FOUNDERS).get("signed_by", ())) == 3
+
+    wait_for(is_signed_by_all, 120)
+
+
 def test_a_newcomer_reads_the_whole_chain_after_the_only_founder_has_left(sites: Companies) -> None:
     org1, org2, org3, org4 = sites.values()
     org1.shell(f"fabric-fl consortium leave --yes {OWN}")
@@ -160,6 +172,31 @@ def test_a_newcomer_reads_the_whole_chain_after_the_only_founder_has_left(sites:
     org4.shell(f"fabric-fl audit export later later.tar {OWN}")
     answer = json.loads(org4.shell("fabric-fl audit verify later.tar --format json").stdout)
     assert answer["holds"], answer["findings"]
+
+
+@pytest.mark.parametrize("roots", [("org2", "org3"), ("org2", "org3", "org4")], ids=["left", "replaced"])
+def test_the_earlier_model_file_verifies_without_the_founders_root(sites: Companies, roots: tuple[str, ...]) -> None:
+    verdict = sites.verdict("org2", "earlier.npz", roots)
+
+    assert verdict["holds"], verdict
+    assert (verdict["signed_by"], verdict["members_without_root"]) == (["Org2MSP", "Org3MSP"], ["Org1MSP"])
+
+
+def test_the_newcomers_auditor_follows_the_audit_page_after_the_founder_has_left(sites: Companies) -> None:
+    org4 = sites["org4"]  # It did not take part in the task, so all files come from the others' stores.
+    *steps, enrolment = Page.read("audit.md").replacing({"task-1": "earlier", ".network/org3": ".network/org4"}).steps
+    (org4.machine.folder / "examples").symlink_to(ROOT / "examples")
+
+    with Shell(org4.machine.folder, activated() | org4.environment) as auditor:
+        printed = [auditor.run(step.text) for step in (enrolment, *steps)]
+
+    assert [each.errors for each in printed[1:]] == [""] * len(steps)
+    said = "".join(each.out for each in printed)
+    assert "withdrawn, written by Org1MSP" in said
+    assert said.count("signer.pem: OK") == 4
+    assert "every update matches" in said
+    assert "Quorums hold; 4 files match their digests" in said
+    assert re.findall(r"^peer0-(org\d) \d+ ", said, re.MULTILINE) == ["org2", "org3", "org4"]
 
 
 def test_a_member_removes_its_orderer_and_needs_the_others_agreement_for_a_new_one(sites: Companies) -> None:

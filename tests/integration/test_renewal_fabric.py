@@ -7,12 +7,17 @@ import json
 import threading
 from pathlib import Path
 
+import numpy as np
 import pytest
 from cryptography import x509
 from fabric_programs import needs_fabric
+from waiting import wait_for
 
+import fabric_fl as fl
 from fabric_fl import network
+from fabric_fl.audit.roots import read_roots
 from fabric_fl.cli.support.session import open_session
+from fabric_fl.exports.verification import verify_model
 from fabric_fl.network import Consortium, orphans
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.certificates import check_certificates
@@ -43,8 +48,19 @@ def test_expiring_certificates_are_renewed_and_no_transaction_is_lost(
                 session.ledger.register(f"hospital {len(names)}")
                 names.append(session.ledger.participant("Org1MSP").name)
 
+    def saved(name: str) -> Path:
+        with fl.connect(home / "org1") as me:
+            return me.save(me.model("study", 0), tmp_path / name)
+
     writer = threading.Thread(target=write)
     try:
+        roots = [root for name in ("org1", "org2") for root in read_roots(home / name / "msp" / "cacerts")]
+        with fl.connect(home / "org1") as me, fl.connect(home / "org2") as other:
+            me.register("hospital")
+            other.register("practice")
+            wait_for(lambda: len(me.ledger.participants()) == 2)
+            me.create_task("study", fl.weights_of({"w": np.ones(3, np.float32)}), rounds=1)
+        earlier = saved("earlier.npz")
         before = {finding.problem for finding in check_certificates(home, now)}
         assert len(before) > 10
         writer.start()
@@ -69,6 +85,7 @@ def test_expiring_certificates_are_renewed_and_no_transaction_is_lost(
         assert written > 0
         with open_session(home / "org2") as session:  # with the new certificates
             session.ledger.register("clinic")
+        assert [verify_model(file, roots).failure for file in (earlier, saved("later.npz"))] == ["", ""]
     finally:
         stop.set()
         if writer.ident:

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from fabric_fl.learning.models.array_files import (
+    MAX_HEADER_BYTES,
     NPZ,
     SAFETENSORS,
     Readers,
@@ -175,7 +176,7 @@ def _label_with_proof(label: dict[str, Any], path: Path) -> dict[str, Any]:
     if PROOF in label or not proof_beside(path).is_file():
         return label
     with proof_beside(path).open(encoding="utf-8") as file:
-        text = file.read(2 * PROOF_LIMIT)  # JSON escapes the proof's quotation marks.
+        text = file.read(MAX_HEADER_BYTES)
     if not text.startswith("{"):
         raise ValueError(f"{proof_beside(path).name} is not a JSON object")
     return {**read_json(text), **label}

@@ -31,6 +31,7 @@ from fabric_fl.exports.model_file import ModelFile
 from fabric_fl.exports.proof import Proof
 from fabric_fl.exports.verification import verify_model
 from fabric_fl.learning import Export, SavedModel, describe_mlp
+from fabric_fl.learning.models import array_files
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.ledger import FLLedger, receipts
 from fabric_fl.ledger.receipts import ReceiptError
@@ -560,6 +561,16 @@ def test_a_proof_that_is_too_long_for_an_archive_goes_beside_it(network, tmp_pat
     assert "Pass on both files" in caplog.text
     assert len(verify_model(file).covered) == 500
     (tmp_path / "long.npz.proof.json").unlink()
+    assert "carries no proof" in failure(file)
+
+
+@pytest.mark.parametrize("suffix", LOADERS)
+def test_a_proof_that_a_recipient_would_reject_as_too_large_is_left_out(results, tmp_path, monkeypatch, caplog, suffix):
+    monkeypatch.setattr(array_files, "MAX_HEADER_BYTES", 1000)
+
+    file = results["study"].save(tmp_path / f"model{suffix}")
+
+    assert "carries no proof, because the model has too many arrays" in caplog.text
     assert "carries no proof" in failure(file)
 
 

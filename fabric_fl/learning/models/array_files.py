@@ -20,7 +20,7 @@ from typing import IO, Any, Literal
 import numpy as np
 
 from fabric_fl.aggregation.header import HEADER_LIMIT
-from fabric_fl.aggregation.tensors import MAX_TENSORS, Array
+from fabric_fl.aggregation.tensors import Array
 
 SAFETENSORS, NPZ = ".safetensors", ".npz"
 
@@ -28,8 +28,9 @@ Readers = dict[str, Callable[[], Array | None]]
 """By name, a function that reads an array of a file. bfloat16 becomes float32, and an unknown type None."""
 
 # A file may come from anyone, so these limits bound the time and the memory that its description takes.
-MAX_HEADER_BYTES = 24_000_000
-MAX_JSON_VALUES = 1_200_000
+MAX_ARRAYS = 30_000
+MAX_HEADER_BYTES = 12_000_000
+MAX_JSON_VALUES = 400_000
 MAX_DIRECTORY_BYTES = 2_000_000  # of a ZIP archive, which needs about 100 bytes for each array
 _MAX_RANK = 32  # as in numpy 1
 
@@ -66,14 +67,18 @@ def add_metadata(path: Path, metadata: Mapping[str, str]) -> None:
     copy = path.with_name(f".{path.name}.part")
     try:
         with path.open("rb") as source, copy.open("wb") as target:
-            header = json.loads(_header_text(source, HEADER_LIMIT))
-            # Transformers 4 rejects a file that has metadata but no `format`.
-            header[_METADATA] = {"format": "pt", **header.get(_METADATA, {}), **metadata}
-            target.write(_encode_header(header))
+            target.write(_encode_header(_header_with(source, metadata)))
             shutil.copyfileobj(source, target, 1 << 20)
         copy.replace(path)
     finally:
         copy.unlink(missing_ok=True)
+
+
+def is_within_limits(path: Path, metadata: Mapping[str, str]) -> bool:
+    """Return whether texts can be read again: from the header of a safetensors file, or from beside any other file."""
+    with path.open("rb") as file:
+        text = _encode_header(_header_with(file, metadata) if path.suffix == SAFETENSORS else metadata)[8:].decode()
+    return len(text) <= MAX_HEADER_BYTES and _count_values(text) <= MAX_JSON_VALUES
 
 
 def read_safetensors(file: IO[bytes]) -> tuple[Readers, dict[str, Any]]:
@@ -130,7 +135,10 @@ def open_archive(file: IO[bytes]) -> zipfile.ZipFile:
     reader = _DirectoryReader(file)
     archive = zipfile.ZipFile(reader)
     reader.is_directory_read = True
-    _require_room([member.compress_size for member in archive.infolist()], file.seek(0, 2))
+    size = file.seek(0, 2)
+    _require_room([member.compress_size for member in archive.infolist()], size)
+    if not all(0 <= member.header_offset < size for member in archive.infolist()):
+        raise ValueError("its list of contents points outside the file")
     return archive
 
 
@@ -143,7 +151,7 @@ def open_member(archive: zipfile.ZipFile, name: str) -> IO[bytes]:
 
 def read_json(text: str) -> Any:
     """Parse JSON from an unknown source; raise ValueError if it is malformed, repeats a name or has too many values."""
-    if sum(map(text.count, ",[{")) > MAX_JSON_VALUES:
+    if _count_values(text) > MAX_JSON_VALUES:
         raise ValueError(f"it has more than {MAX_JSON_VALUES:,} values in JSON")
     return json.loads(text, object_pairs_hook=_unique)
 
@@ -191,8 +199,8 @@ def _span(entry: Any) -> tuple[int, int]:
 
 def _require_room(lengths: Sequence[int], size: int) -> None:
     """Raise ValueError for too many arrays, or for arrays that share bytes, which would be read again and again."""
-    if len(lengths) > MAX_TENSORS:
-        raise ValueError(f"it has more than {MAX_TENSORS:,} arrays")
+    if len(lengths) > MAX_ARRAYS:
+        raise ValueError(f"it has more than {MAX_ARRAYS:,} arrays")
     if sum(lengths) > size:
         raise ValueError("it is cut short, or its arrays overlap")
 
@@ -201,6 +209,17 @@ def _encode_header(header: Mapping[str, Any]) -> bytes:
     text = json.dumps(header, separators=(",", ":")).encode()
     text += b" " * (-len(text) % 8)
     return len(text).to_bytes(8, "little") + text
+
+
+def _header_with(file: IO[bytes], metadata: Mapping[str, str]) -> dict[str, Any]:
+    header: dict[str, Any] = json.loads(_header_text(file, HEADER_LIMIT))
+    # Transformers 4 rejects a file that has metadata but no `format`.
+    return header | {_METADATA: {"format": "pt", **header.get(_METADATA, {}), **metadata}}
+
+
+def _count_values(text: str) -> int:
+    """Return an upper bound of the values in JSON, without parsing it."""
+    return sum(map(text.count, ",[{"))
 
 
 def _header_text(file: IO[bytes], limit: int) -> str:

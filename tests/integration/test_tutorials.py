@@ -18,44 +18,54 @@ BY_CHANCE = "|".join(
         WHO_HAS_SIGNED,
         r'(?<=^\[)"Org.*(?=]$)',
         "its loss is .*(?=The usual causes)",  # A range has one figure if its ends are equal.
-        "(?<=^East {10}1 {9})1 +0",  # The guard may refuse East's update.
     ]
 )
 WITH_PYTORCH = ROOT / ".venv-libraries" / "bin" / "python"
 
 
-@pytest.mark.tff
-@pytest.mark.timeout(1200)
-@pytest.mark.parametrize("engine", ["devnet", pytest.param("fabric", marks=needs_fabric)])
-def test_the_keras_tutorial_trains_pays_and_reports_the_mistake(tmp_path, engine):
-    """Its folder stands for the clone. make must not install anything into the environment of the tests."""
+def follow_keras_tutorial(folder, engine):
+    """Return what its steps print. The folder stands for the clone, and make must not install anything."""
     page = Page.read("tutorial-keras.md").replacing(
         {"make network": "make --old-file=.venv/.synced network", "ENGINE=fabric": f"ENGINE={engine}"}
     )
     steps = [step for step in page.steps if engine == "fabric" or "`peer`" not in step.heading]
-    page.save_files(tmp_path)
-    (tmp_path / "Makefile").symlink_to(ROOT / "Makefile")
-    (tmp_path / ".venv").symlink_to(Path(sys.prefix))
+    page.save_files(folder)
+    (folder / "Makefile").symlink_to(ROOT / "Makefile")
+    (folder / ".venv").symlink_to(Path(sys.prefix))
 
-    with own_network(tmp_path), Shell(tmp_path) as shell:
-        printed = shell.follow(steps, BY_CHANCE)
+    with own_network(folder), Shell(folder) as shell:
+        return shell.follow(steps, BY_CHANCE)
+
+
+@pytest.fixture(scope="module")
+def on_devnet(tmp_path_factory):
+    return follow_keras_tutorial(tmp_path_factory.mktemp("keras"), "devnet")
+
+
+@pytest.mark.tff
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("engine", ["devnet", pytest.param("fabric", marks=needs_fabric)])
+def test_the_keras_tutorial_trains_pays_and_reports_the_mistake(tmp_path, on_devnet, engine):
+    printed = on_devnet if engine == "devnet" else follow_keras_tutorial(tmp_path, engine)
 
     ((digest, right),) = set(re.findall(r"npz: (\w+), (\d+)% right", output_of("job.py digits", printed).out))
     assert int(right) > 80
     assert f"{digest}  {digest}  identical" in output_of("fabric-fl audit", printed).out
     assert f"Digest: {digest}" in output_of("models verify", printed).out
-    fair, after_mistake = (payments(output_of(f"fabric-fl scores {task}", printed)) for task in ("digits", "more"))
+    fair, after_mistake = payments(printed)
     assert 200 < min(fair) <= max(fair) < 400
-    assert 0 < sum(after_mistake) <= 150  # As the page says, East's share depends on chance.
+    assert 4 * after_mistake[2] < min(after_mistake[:2])
     if engine == "fabric":
+        assert [fair, after_mistake] == payments(on_devnet)
         assert output_of(".attested_by", printed).out.startswith(f'"{digest}')
         assert output_of("sha256sum", printed).out.startswith(digest)
         assert list(json.loads(output_of("scores:List", printed).out).values()) == after_mistake
 
 
 def payments(printed):
-    """Return what North, South and East were paid, from the first table of `fabric-fl scores`."""
-    return [int(row.split()[-1]) for row in printed.out.splitlines()[1:4]]
+    """Return what North, South and East were paid in each of the two tasks, as `fabric-fl scores` has printed it."""
+    tables = (output_of(f"fabric-fl scores {task}", printed).out for task in ("digits", "more"))
+    return [[int(row.split()[-1]) for row in table.splitlines()[1:4]] for table in tables]
 
 
 @pytest.mark.timeout(1200)

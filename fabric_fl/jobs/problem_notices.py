@@ -49,6 +49,12 @@ class ProblemWatch:
             self._evidence.overlong_here[number] = percents
             self._is_examined = False
 
+    def note_spared(self, number: int, senders: Iterable[str]) -> None:
+        """Take the senders whose updates in a round only version 1 of the guard leaves out, from a validator."""
+        with self._lock:
+            self._evidence.spared.update((number, sender) for sender in senders)
+            self._is_examined = False
+
     def _written(self, problems: list[TaskProblem], ledger: FLLedger, me: str) -> Iterator[str]:
         names = distinct({member.msp_id: member.name for member in ledger.participants()})
         for problem in problems:

@@ -243,11 +243,14 @@ def older_jobs_notice(status: TaskStatus) -> str:
 
     The ledger does not show which release an organisation's job runs. A creator that trains begins first.
     """
-    absent = () if status.task.guard is None or status.finished or status.head.j else missing(status)
+    guard = status.task.guard
+    if guard is None or status.finished or status.head.j:
+        return ""
+    absent, release = missing(status), "0.4.0" if guard.v == 1 else "0.5.0"
     if not absent or status.task.sponsor in absent:
         return ""
     return (
-        f"{status.task.id} has a guard, so a job of fabric-fl 0.4.0 or earlier cannot take part. If "
+        f"{status.task.id} has a guard, so a job of fabric-fl {release} or earlier cannot take part. If "
         + all_of(absent)
         + " cannot upgrade, create a new task with `guard=False`."
     )

@@ -12,6 +12,7 @@ from typing import Any
 from fabric_fl.aggregation import decode_model
 from fabric_fl.aggregation.guard import length_of_model
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.learning.task_config import steps_in
 from fabric_fl.tasks.notices import APP_DIGEST
 from fabric_fl.tasks.running_statistics import statistics_of
 from fl_chaincode.args import MAX_LIST
@@ -39,9 +40,9 @@ def with_guard(
     listed = spec["server"].get("statistics") if isinstance(spec["server"], dict) else None
     statistics = list(listed or statistics_of(model["kind"], model["architecture"], weights.names))[:MAX_LIST]
     first = length_of_model(weights, statistics, f)
-    if choice is None and not first.trained:  # There would be no floor, and such tasks often only add up.
+    if choice is None and not first.trained:  # Such tasks often only add up.
         return others
-    optional = {"statistics": statistics, "usual": list(usual or ())}
+    optional = {"statistics": statistics, "usual": list(usual or ()), "steps": steps_in(spec.get("config"))}
     guard = {"v": GUARD_RULE, "first": list(first), **{name: value for name, value in optional.items() if value}}
     return others | {"guard": guard}
 

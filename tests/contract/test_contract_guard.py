@@ -3,7 +3,7 @@
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, TASK, Scenario, specification
 
-GUARD = {"v": 1, "first": [50, 40]}
+GUARD = {"v": 2, "first": [50, 40]}
 TOO_LONG = {ORG3: "FL-RULE-LENGTH"}
 LENGTHS = {"usual": [7, 6], "suspects": {ORG3: 1050}, "overlong": {ORG3: 1050}}
 LEFT_OUT = {"included": [ORG1, ORG2], "refused": TOO_LONG}
@@ -16,7 +16,7 @@ def sealed(**fields) -> Scenario:
     return scenario
 
 
-@pytest.mark.parametrize("guard", [GUARD, GUARD | {"statistics": [2, 3], "usual": [0, 9]}])
+@pytest.mark.parametrize("guard", [GUARD | {"v": 1}, GUARD | {"statistics": [2, 3], "usual": [0, 9], "steps": 20}])
 @pytest.mark.parametrize("rule", [{"rule": "none"}, {"rule": "norm-bound", "norm": "4"}])
 def test_a_task_has_the_guard_that_it_was_given(guard, rule):
     assert Scenario().create(guard=guard, aggregation=rule)["guard"] == guard
@@ -25,7 +25,9 @@ def test_a_task_has_the_guard_that_it_was_given(guard, rule):
 @pytest.mark.parametrize(
     ("code", "fields"),
     [
-        ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"v": 2}}),
+        ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"v": 3}}),
+        ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"steps": 0}}),
+        ("FL-TASK-SPEC", {"guard": GUARD | {"v": 1, "steps": 20}}),
         ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"first": [1]}}),
         ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"usual": [1, -1]}}),
         ("FL-JSON-FIELD", {"guard": {"v": 1}}),

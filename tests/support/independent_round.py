@@ -145,6 +145,7 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
     """The `lengths` of a round, from the task's `guard` and `f`, those `before`, and each update's `length` and `n`."""
     updates, task, before = facts["updates"], facts["guard"], facts["before"]
     usual = list(before["usual"] if before else task.get("usual", [0, 0]))
+    n, is_first = {who: 1 if "steps" in task else each["n"] for who, each in updates.items()}, task["v"] == 1
     suspects, percents, out = before["suspects"] if before else {}, {}, set()
     lengths = [{who: each["length"][test] for who, each in updates.items() if each["length"][test]} for test in (0, 1)]
     middles = [
@@ -158,14 +159,20 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
     for test, length in enumerate(lengths):
         usual[test] = max(usual[test], middles[test])
         floor = Fraction(task["first"][test], 2 if task["first"][test] <= 20 * usual[test] else 1)
+        floor = floor if is_first else max(floor, Fraction(5, 2) * 2 ** facts["f"])
+        needed = 0 if is_first else min(len(length) - 1, max(2, len(length) // 2))
         for who, own in length.items():
+            shorter = [
+                other for other in length if Fraction(own, length[other]) > 3 * max(1, Fraction(n[who], n[other]))
+            ]
+            counted = [other for other in shorter if "steps" in task or (n[who], n[other]) != (1, 1)]
             reference = middles[test] if who in suspects and factors[who] > Fraction(suspects[who], 3) else usual[test]
-            room = max(1, Fraction(updates[who]["n"], median_low(updates[other]["n"] for other in length)))
+            room = max(1, Fraction(n[who], median_low(n[other] for other in length)))
             times = Fraction(own, reference) / room if reference else 0
-            if times > 3:
+            if times > 3 and len(shorter) >= needed:
                 percents.setdefault(who, []).append(100 * own // reference)
                 is_plain = own > floor or (times > 6 and own > 10 * 2 ** facts["f"])
-                if who in suspects or (len(length) >= 3 and is_plain):
+                if len(counted) >= needed and (who in suspects or (len(length) >= 3 and is_plain)):
                     out.add(who)
     absent = {who: factor for who, factor in suspects.items() if who not in updates}
     return {

@@ -10,6 +10,7 @@ import json
 import logging
 import tempfile
 from collections.abc import Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -327,8 +328,7 @@ def _case(seed: int, server: dict[str, str], rule: Mapping[str, str | int], coun
 
 
 def guard() -> list[dict[str, Any]]:
-    """Rounds of one task, in which Org3MSP is left out, stays out below the floor, is absent, and returns."""
-    spec, before, cases = GuardSpec(1, first=(3000, 2000)), None, []
+    """Rounds of three tasks. In the first, Org3MSP is left out, stays out below the floor, is absent, and returns."""
     sent = [
         [(100, 90, 10), (120, 100, 12), (400, 390, 10), (900, 800, 40)],
         [(60, 50, 10), (70, 60, 12), (2000, 1900, 10)],
@@ -336,6 +336,19 @@ def guard() -> list[dict[str, Any]]:
         [(10, 9, 10), (1300, 20, 12)],
         [(10, 9, 10), (1600, 1500, 12), (30, 25, 10), (11, 10, 40)],
     ]
+    in_weights = [  # Here, the lengths are in unquantised weights.
+        [(0.5, 0.5, 10), (0.5, 0.5, 10), (2.5, 2.5, 10)],
+        [(9, 9, 150), (1, 1, 10), (0.5, 0.5, 150)],
+        [(1, 1, 1), (1, 1, 2), (9, 9, 1)],
+        [(1, 1, 10), (1, 1, 10), (9, 9, 10), (4, 4, 10), (1, 1, 2)],
+    ]
+    later = [[(int(whole * 2**F), int(trained * 2**F), n) for whole, trained, n in rows] for rows in in_weights]
+    first, second = GuardSpec(1, first=(3000, 2000)), GuardSpec(2, first=(3000, 2000))
+    return [*_guarded(first, sent), *_guarded(second, later), *_guarded(replace(second, steps=20), later)]
+
+
+def _guarded(spec: GuardSpec, sent: list[list[tuple[int, int, int]]]) -> list[dict[str, Any]]:
+    before, cases = None, []
     for number, rows in enumerate(sent, 1):
         updates = {f"Org{at}MSP": {"length": list(row[:2]), "n": row[2]} for at, row in enumerate(rows, 1)}
         measured = {who: Length(*update["length"]) for who, update in updates.items()}

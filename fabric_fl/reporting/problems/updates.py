@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.refusals import cause, refusals
 from fabric_fl.reporting.problems.evidence import Evidence
-from fabric_fl.reporting.problems.overlong import advice_after_exclusion, cause_of_exclusion
+from fabric_fl.reporting.problems.overlong import advice_after_exclusion, cause_of_exclusion, with_newer_guard
 from fabric_fl.reporting.problems.problem import TaskProblem
 from fabric_fl.reporting.problems.wording import rounds_of
 from fl_chaincode.records import Model
@@ -24,7 +24,8 @@ def left_out(evidence: Evidence) -> Iterator[TaskProblem]:
             for members in [refusal.participants] if is_joint else [(member,) for member in refusal.participants]:
                 lacking[members, refusal.code].append(model)
     for (members, code), models in lacking.items():
-        yield _left_out(evidence, members, code, models)
+        problem = _left_out(evidence, members, code, models)
+        yield with_newer_guard(evidence, problem, models) if code == TOO_LONG else problem
 
 
 def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: Sequence[Model]) -> TaskProblem:

@@ -202,7 +202,12 @@ def test_the_guards_vectors_follow_the_documented_rule():
 
     assert [case["lengths"] for case in cases] == [independent.guard(case) for case in cases]
     assert [case["result"] for case in cases] == [independent.result(case) for case in cases]
-    assert [list(case["refused"]) for case in cases] == [[], ["Org3MSP"], ["Org3MSP"], [], ["Org2MSP"]]
+    left_out = ["".join(who[3] for who in case["refused"]) for case in cases]
+    assert (left_out[:5], left_out[5:9], left_out[9:]) == (
+        ["", "3", "3", "", "2"],
+        ["", "", "", "34"],
+        ["", "1", "3", "34"],
+    )
 
 
 def test_one_round_of_the_vectors_is_committed_in_its_second_attempt():

@@ -1,6 +1,8 @@
 """The guard's rule on lengths that were worked out by hand, and inside `aggregate` beside an independent one."""
 
 from dataclasses import replace
+from fractions import Fraction
+from random import Random
 
 import independent_round as independent
 import numpy as np
@@ -8,6 +10,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from rounds_on_disk import F, make_round, with_bytes, write_update
+from soaking import times
 
 from fabric_fl.aggregation import Tensors, aggregate, aggregator, block_reader, decode_update
 from fabric_fl.aggregation.guard import Length, judge, length_of_model
@@ -15,12 +18,13 @@ from fabric_fl.aggregation.inner_products import sums_of_squares
 from fl_chaincode.records import Lengths
 from fl_chaincode.specification import GuardSpec
 
-GUARD = GuardSpec(1, first=(100, 100))
+GUARD = GuardSpec(2, first=(100, 100))
 """With it, the floors are 50 and, with no fraction bits, 10."""
-PRETRAINED = GuardSpec(1, first=(10**6, 10**6))
+PRETRAINED = GuardSpec(2, first=(10**6, 10**6))
+FIRST, STEPS = replace(GUARD, v=1), replace(GUARD, steps=20)
 
 
-def found(*lengths, guard=GUARD, before=None, examples=(), f=F, **options):
+def found(*lengths, guard=GUARD, before=None, examples=(), f=0, **options):
     measured = {name: Length(*np.broadcast_to(each, 2).tolist()) for name, each in zip("ABCDE", lengths, strict=False)}
     sizes = dict.fromkeys(measured, 10) | dict(examples)
     return judge(measured, sizes, guard, before, f, **options)
@@ -36,13 +40,13 @@ def test_an_update_is_left_out_beyond_three_usual_lengths():
 
 
 def test_up_to_half_the_first_models_length_an_overlong_update_is_only_listed():
-    assert found(5, 5, 50) == Lengths((5, 5), {}, {"C": 1000})
-    assert list(found(5, 5, 51).suspects) == ["C"]
+    assert found(5, 5, 50, f=3) == Lengths((5, 5), {}, {"C": 1000})
+    assert list(found(5, 5, 51, f=3).suspects) == ["C"]
 
 
 def test_beside_a_majority_that_had_converged_before_the_task_the_floor_is_the_first_models_whole_length():
-    assert found(4, 4, 100) == Lengths((4, 4), {}, {"C": 2500})
-    assert list(found(4, 4, 101).suspects) == ["C"]
+    assert found(4, 4, 100, f=4) == Lengths((4, 4), {}, {"C": 2500})
+    assert list(found(4, 4, 101, f=4).suspects) == ["C"]
 
 
 @pytest.mark.parametrize(
@@ -106,6 +110,89 @@ def test_an_advisory_guard_lists_the_update_and_has_no_suspects():
     assert found(18, 20, 61, is_advisory=True) == Lengths((20, 20), {}, {"C": 305})
 
 
+@pytest.mark.parametrize(
+    ("lengths", "examples", "by_first", "by_second"),
+    [
+        ((90, 10, 5), {"A": 150, "C": 150}, ["A"], []),  # B's length and C's count are the medians.
+        ((451, 10, 5), {"A": 150, "C": 150}, ["A"], ["A"]),
+        ((90, 10, 10), dict.fromkeys("ABC", 1), ["A"], []),
+        ((90, 10, 10), {"A": 1, "B": 1, "C": 2}, ["A"], []),  # One member cannot end an agreement on equal weights.
+        ((90, 10, 10), {"A": 1}, ["A"], ["A"]),
+        ((90, 10, 10, 10, 10), {"B": 1, "C": 1}, ["A"], ["A"]),  # Half of the others suffice.
+        ((90, 10, 10, 10, 30), {"B": 1, "C": 1}, ["A"], []),
+    ],
+)
+def test_version_2_leaves_out_only_what_several_single_updates_confirm(lengths, examples, by_first, by_second):
+    assert [list(found(*lengths, guard=guard, examples=examples).suspects) for guard in (FIRST, GUARD)] == [
+        by_first,
+        by_second,
+    ]
+
+
+def test_among_members_that_claim_one_example_each_an_overlong_update_is_still_listed():
+    assert found(90, 10, 10, examples=dict.fromkeys("ABC", 1)) == Lengths((10, 10), {}, {"A": 900})
+
+
+@pytest.mark.parametrize("examples", [{"C": 90}, dict.fromkeys("ABC", 1)])
+def test_under_fixed_steps_the_numbers_of_examples_play_no_part(examples):
+    assert [list(found(20, 20, 61, guard=guard, examples=examples).suspects) for guard in (GUARD, STEPS)] == [[], ["C"]]
+
+
+def test_beside_a_tiny_first_model_the_floor_is_a_length_of_two_and_a_half():
+    tiny = GuardSpec(2, first=(1, 1))
+
+    assert found(2, 2, 10, guard=tiny, f=2) == Lengths((2, 2), {}, {"C": 500})
+    assert list(found(2, 2, 11, guard=tiny, f=2).suspects) == ["C"]
+    assert list(found(2, 2, 10, guard=replace(tiny, v=1), f=2).suspects) == ["C"]
+
+
+def rounds_beside_a_liar(seed):
+    """Yield rounds in which A's lengths are at most three of each other honest member's, allowing for examples.
+
+    Z sends anything or nothing. Other honest members may be absent, but for B, and may be far longer than A.
+    """
+    random = Random(seed)
+    counts = {who: random.choice([1, 1, 2, 10, 100, 1500]) for who in "ABCDEFGHI"[: random.choice([2, 2, 3, 4, 9])]}
+    has_steps = random.random() < 0.25
+    guard = GuardSpec(2, first=(random.choice([0, 100, 10**6]),) * 2, steps=20 if has_steps else None)
+
+    def length():
+        return int(10 ** random.uniform(0, 4))
+
+    def longest(sent, part):
+        room = {who: 1 if has_steps else max(1, Fraction(counts["A"], counts[who])) for who in sent}
+        return int(min(3 * sent[who][part] * room[who] for who in sent))
+
+    for _ in range(6):
+        sent = {
+            who: Length(length(), length()) for who in counts if who == "B" or (who > "B" and random.random() < 0.8)
+        }
+        sent["A"] = Length(longest(sent, 0), longest(sent, 1))
+        if random.random() < 0.9:
+            sent["Z"] = Length(*(random.choice([0, 1, length(), 2**50]) for _ in range(2)))
+        yield sent, counts | {"Z": random.choice([1, 2, counts["A"], 10**6])}, guard
+
+
+def is_ever_left_out(seed, version):
+    before = None
+    for lengths, examples, guard in rounds_beside_a_liar(seed):
+        before = judge(lengths, examples, replace(guard, v=version), before, 0)
+        if "A" in before.suspects:
+            return True
+    return False
+
+
+@pytest.mark.soak
+def test_no_member_can_get_one_left_out_that_is_within_three_lengths_of_every_other_honest_one(record_property):
+    record_property("count", tasks := times(2000, 200_000))
+
+    assert [seed for seed in range(tasks) if is_ever_left_out(seed, 2)] == []
+
+
+def test_under_version_1_a_member_can():
+    assert any(is_ever_left_out(seed, 1) for seed in range(100))
+
+
 LENGTH = st.sampled_from([0, 1, 4, 5, 10, 11, 30, 31, 50, 51, 66, 67, 100, 101, 400])
 UPDATES = st.dictionaries(
     st.sampled_from("ABCDEFG"),
@@ -114,13 +201,15 @@ UPDATES = st.dictionaries(
 )
 
 
-@given(st.lists(UPDATES, min_size=1, max_size=5), st.sampled_from([GUARD, PRETRAINED]))
-def test_any_rounds_give_what_the_documented_rule_gives_and_keep_an_update(rounds, guard):
+@pytest.mark.parametrize("version", [FIRST, GUARD, STEPS], ids=["1", "2", "2 with steps"])
+@given(st.lists(UPDATES, min_size=1, max_size=5), st.sampled_from([1, 100, 10**6]), st.sampled_from([0, 2]))
+def test_any_rounds_give_what_the_documented_rule_gives_and_keep_an_update(version, rounds, first, f):
+    guard = replace(version, first=(first, first))
     before = None
     for updates in rounds:
-        facts = {"guard": guard.to_json(), "f": 0, "before": before and before.to_json(), "updates": updates}
+        facts = {"guard": guard.to_json(), "f": f, "before": before and before.to_json(), "updates": updates}
         lengths = {who: Length(*update["length"]) for who, update in updates.items()}
-        before = judge(lengths, {who: update["n"] for who, update in updates.items()}, guard, before, 0)
+        before = judge(lengths, {who: update["n"] for who, update in updates.items()}, guard, before, f)
 
         assert before.to_json() == independent.guard(facts)
         assert updates.keys() - set(before.suspects)
@@ -234,5 +323,5 @@ def test_the_worker_process_gets_the_guard_and_returns_its_lengths(tmp_path, wor
 
     there, here = worker.aggregate(inputs, tmp_path / "worker"), run(inputs, tmp_path / "here")
 
-    assert (there.result, there.lengths) == (here.result, here.lengths)
+    assert (there.result, there.lengths, there.compared) == (here.result, here.lengths, here.compared)
     assert (there.lengths.usual, list(there.lengths.suspects)) == ((2**40, 2**40), ["Org3MSP", "Org9MSP"])

@@ -152,7 +152,7 @@ class Trial:
         self.stores = {member: BlobStore(folder / member / "store") for member in self.members}
         if case["guard"]:  # The last member has its target in another unit.
             x, y = self.data[self.members[-1]]
-            self.data[self.members[-1]] = x, 20 * y
+            self.data[self.members[-1]] = x, 40 * y
         self._chain = MemoryLedger(self.members)
         self._connections = {member: Unreliable(self._chain.client(member)._contract) for member in self.members}
         self.ledger = self._chain.client(self.members[0])

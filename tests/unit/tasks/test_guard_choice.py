@@ -17,6 +17,7 @@ from fabric_fl.tasks.notices import APP_DIGEST
 from fabric_fl.tasks.replace import replace_task
 from fabric_fl.tasks.resolve import resolve
 from fabric_fl.tasks.taskfile import read_task_file
+from fl_chaincode.training import spec_parser
 
 MODEL = weights_of([np.float32([3, 4])])
 ZEROS = weights_of([np.zeros(2, np.float32)])
@@ -62,7 +63,7 @@ def test_the_guard_has_the_first_models_lengths_and_leaves_the_other_fields_as_t
 
     spec = dict(drafted(model, quantisation={"f": 4}).spec)
 
-    assert spec.pop("guard") == {"v": 1, "first": [13 * 16, 5 * 16], "statistics": [1]}
+    assert spec.pop("guard") == {"v": 2, "first": [13 * 16, 5 * 16], "statistics": [1]}
     assert spec == drafted(model, quantisation={"f": 4}, guard=False).spec
 
 
@@ -137,6 +138,26 @@ def test_an_older_contract_gets_the_task_without_the_guard_and_the_call_can_be_r
     assert (created.guard, created.aggregation.heaviest) == (None, 3)
     assert "the contract is older than this program and has no guard" in caplog.text
     assert north.create_task("old", MODEL) == created
+
+
+@pytest.mark.parametrize(("name", "fields"), [("default", {}), ("asked", {"guard": True, "training": {"steps": 5}})])
+def test_a_contract_with_only_version_1_gets_that_and_the_call_can_be_repeated_after_its_upgrade(
+    north, caplog, monkeypatch, name, fields
+):
+    with monkeypatch.context() as older:
+        older.setattr(spec_parser, "GUARD_RULE", 1)
+        created = north.create_task(name, MODEL, **fields)
+
+    assert (created.guard.v, created.guard.steps) == (1, None)
+    assert "the contract is older than this program and has only version 1 of the guard" in caplog.text
+    assert north.create_task(name, MODEL, **fields) == created
+    assert north.create_task(f"after-{name}", {"from": name}).guard.v == 2
+
+
+def test_the_guard_knows_whether_the_task_fixes_the_steps(north):
+    assert north.create_task("steps", MODEL, training={"steps": 20}).guard.steps == 20
+    assert north.create_task("same", {"from": "steps"}).guard.steps == 20
+    assert north.create_task("epochs", {"from": "steps"}, training={"epochs": 1}).guard.steps is None
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,18 @@
-"""A small network in numpy: linear or with one hidden layer, with or without BatchNorm, trained by SGD or Adam."""
+"""A small network in numpy: linear or with one hidden layer, with or without BatchNorm."""
 
 from __future__ import annotations
 
+from itertools import count, islice
+
 import numpy as np
 
+from bench.guard.habits import Habits
 from bench.guard.rounds import Weights
 from bench.pay.data import Examples
 
-_BATCH, _EPSILON, _MOMENTUM = 16, 1e-3, 0.1
+_EPSILON, _MOMENTUM = 1e-3, 0.1
+_RATES = {"SGD": (0.1, 0.02), "momentum": (0.01, 0.002), "Adam": (0.003, 0.003)}
+"""Each optimiser's usual learning rate for classes, and for a regression."""
 
 
 def first_weights(inputs: int, hidden: int, outputs: int, random: np.random.Generator, *, has_norm: bool) -> Weights:
@@ -40,19 +45,20 @@ def points(weights: Weights, data: Examples) -> float:
     return 100 * max(0.0, float(1 - np.mean((outputs - data.y) ** 2) / data.y.var()))
 
 
-def train(
-    start: Weights, data: Examples, random: np.random.Generator, *, rate: float, epochs: int, is_adam: bool
-) -> Weights:
+def train(start: Weights, data: Examples, random: np.random.Generator, habits: Habits) -> Weights:
     """Return the weights after training on the cross-entropy, or with one output on the squared error."""
     weights = {name: array.copy() for name, array in start.items()}
     moments = {name: [0.0, 0.0] for name in weights}
-    count = len(data.y)
-    batches = (rows for _ in range(epochs) for rows in np.array_split(random.permutation(count), -(-count // _BATCH)))
-    for step, rows in enumerate(batches, 1):
+    records = len(data.y)
+    batches = (rows for _ in count() for rows in np.array_split(random.permutation(records), habits.batches(records)))
+    is_regression = data.y.shape[1] == 1
+    rate = habits.rate * _RATES[habits.optimiser][is_regression]
+    for step, rows in enumerate(islice(batches, habits.steps_on(records)), 1):
         for name, gradient in _gradients(weights, data.x[rows], data.y[rows]).items():
-            change = gradient
-            if is_adam:
-                first, second = moments[name]
+            change, (first, second) = gradient, moments[name]
+            if habits.optimiser == "momentum":
+                change = moments[name][0] = 0.9 * first + gradient
+            elif habits.optimiser == "Adam":
                 first, second = moments[name] = [0.9 * first + 0.1 * gradient, 0.999 * second + 0.001 * gradient**2]
                 change = first / (1 - 0.9**step) / (np.sqrt(second / (1 - 0.999**step)) + 1e-7)
             weights[name] -= rate * change

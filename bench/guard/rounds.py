@@ -24,6 +24,7 @@ from fabric_fl.aggregation import (
     write,
 )
 from fabric_fl.learning import TrainResult, make_update
+from fabric_fl.learning.task_config import with_steps
 from fabric_fl.tasks.guard_choice import with_guard
 from fabric_fl.tasks.taskfields import NO_RULE, with_defaults
 from fl_chaincode.records import Lengths
@@ -42,16 +43,24 @@ class Rounds:
         found: What the guard has found in each round; empty without a guard.
     """
 
-    def __init__(self, first: Weights, folder: Path, *, has_guard: bool, server: Mapping[str, Any] | None) -> None:
+    def __init__(
+        self, first: Weights, folder: Path, *, has_guard: bool, server: Mapping[str, Any] | None, steps: int | None
+    ) -> None:
         blob = ModelBlob(Tensors.in_order(first.items()))
         model = {"kind": "torch", "architecture": "{}"}
         given = {"trainers": [], "model": model, "aggregation": dict(NO_RULE), "server": dict(server or {})}
-        self._spec = with_guard(with_defaults(given), encode(blob), None if has_guard else False)
+        spec = with_defaults(given) | {"config": with_steps(None, steps)}
+        self._spec = with_guard(spec, encode(blob), None if has_guard else False)
         self._folder, self._number = folder, 0
         self._model: BlobFile = write(blob, folder / "first")
         self._state: BlobFile | None = None
         self.weights, self.digest = first, self._model.digest
         self.found: list[Lengths] = []
+
+    @property
+    def has_left_out(self) -> bool:
+        """Whether the guard has left out any update. If not, the task has the same bytes as without it."""
+        return any(found.suspects for found in self.found)
 
     def add(self, trained: Mapping[str, tuple[Weights, int]]) -> None:
         """Make the next model from each member's trained weights and its number of examples."""
@@ -95,8 +104,10 @@ class Rounds:
 
 
 @contextmanager
-def task(first: Weights, *, has_guard: bool, server: Mapping[str, Any] | None = None) -> Iterator[Rounds]:
+def task(
+    first: Weights, *, has_guard: bool, server: Mapping[str, Any] | None = None, steps: int | None = None
+) -> Iterator[Rounds]:
     """Yield the rounds of a new task, and remove its files afterwards."""
     logging.getLogger("fabric_fl.aggregation.quantisation").setLevel(logging.ERROR)  # Mistakes are clipped often.
     with scratch_folder() as folder:
-        yield Rounds(first, Path(folder), has_guard=has_guard, server=server)
+        yield Rounds(first, Path(folder), has_guard=has_guard, server=server, steps=steps)

@@ -6,7 +6,7 @@ import zlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Executor
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import product
 from pathlib import Path
 from statistics import fmean
@@ -16,61 +16,74 @@ import numpy as np
 
 from bench import sites
 from bench.guard import members, network
+from bench.guard.habits import Habits
 from bench.guard.rounds import Rounds, Weights, task
 from bench.pay.data import Examples
 from bench.results import markdown_table
 
-ROUNDS, HIDDEN, COUNTS = 15, 24, (3, 5, 10)
-_PRETRAINING = 20  # epochs
+ROUNDS, HIDDEN, COUNTS, STEPS = 10, 24, (3, 4, 5, 10), 20
+_PRETRAINING = Habits(epochs=20)
 _WRONG, _AWAY = range(1, 8), range(8, 11)  # rounds
 
 
 @dataclass(frozen=True)
 class Setting:
-    """How the records are divided, and how all members train.
+    """How the records are divided, and what the members have agreed on. Each draws its other habits.
 
     Attributes:
-        division: See `members.divide`; `hospitals` for real sites.
-        first_epochs: The epochs of the first member. The others train one in each round.
+        division: See `members.divide`; `hospitals` for real sites, `three hospitals` for the two largest of these and
+            the smallest.
         is_pretrained: Whether the first model has converged on the records of all members but the first.
+        steps: The task's `training.steps`, if it has any.
+        counts: What all members report as their number of examples, if they have agreed on that.
+        is_alike: Whether all members have the same habits, and count their records.
     """
 
     division: str = "equal"
     hidden: int = HIDDEN
     has_norm: bool = False
-    is_adam: bool = False
     server: str = "fedavg"
-    first_epochs: int = 1
     is_pretrained: bool = False
+    steps: int | None = None
+    counts: str | None = None
+    is_alike: bool = False
+
+    def habits(self, random: np.random.Generator) -> Habits:
+        """Return one member's habits."""
+        drawn = Habits() if self.is_alike else Habits.draw(random)
+        return replace(drawn, steps=self.steps or drawn.steps, counts=self.counts or drawn.counts)
 
 
 HONEST = {
     "equal data": Setting(),
-    "skewed labels (Dirichlet 0.5), Adam": Setting("skewed", is_adam=True),
     "very skewed labels (Dirichlet 0.1)": Setting("very skewed"),
-    "skewed labels, `fedadam`": Setting("skewed", server="fedadam"),
+    "skewed labels (Dirichlet 0.5), `fedadam`": Setting("skewed", server="fedadam"),
     "skewed labels, `fedavgm`": Setting("skewed", server="fedavgm"),
     "sizes of 1:50": Setting("sizes"),
+    "sizes of 1:50, all count their records": Setting("sizes", counts="records"),
+    "sizes of 1:50, all claim one example": Setting("sizes", counts="one"),
+    "sizes of 1:50, the task fixes the steps": Setting("sizes", steps=STEPS),
     "one alone has a class": Setting("sole"),
     "shifted features, BatchNorm": Setting("shifted", has_norm=True),
-    "one trains five times the epochs": Setting(first_epochs=5),
     "trained first model, one brings a new class": Setting("sole", is_pretrained=True),
     "linear, tiny first weights, skewed labels": Setting("skewed", hidden=0),
     "linear, tiny first weights, sizes of 1:50": Setting("sizes", hidden=0),
     "linear, tiny first weights, one alone has a class": Setting("sole", hidden=0),
     "real hospitals": Setting("hospitals"),
     "real hospitals, linear, tiny first weights": Setting("hospitals", hidden=0),
+    "the two largest hospitals and the smallest": Setting("three hospitals"),
+    "the same, linear, tiny first weights": Setting("three hospitals", hidden=0),
 }
 MISTAKES = {
-    "100 times the rate, Adam": ("rate", Setting(is_adam=True)),
-    "100 times the rate, Adam, real hospitals": ("rate", Setting("hospitals", is_adam=True)),
+    "100 times the rate": ("rate", Setting()),
+    "100 times the rate, real hospitals": ("rate", Setting("hospitals")),
     "ten times its update": ("tenfold", Setting()),
+    "ten times its update, all train alike": ("tenfold", Setting(is_alike=True)),
     "ten times its update, skewed labels": ("tenfold", Setting("skewed")),
-    "ten times its update, sizes of 1:50": ("tenfold", Setting("sizes")),
+    "ten times its update, sizes of 1:50, fixed steps": ("tenfold", Setting("sizes", steps=STEPS)),
     "ten times its update, linear": ("tenfold", Setting(hidden=0)),
     "ten times its update, trained first model": ("tenfold", Setting(is_pretrained=True)),
     "new weights in each round": ("new weights", Setting()),
-    "new weights in each round, skewed labels": ("new weights", Setting("skewed")),
     "features ten times as large": ("unit", Setting()),
     "features ten times as large, BatchNorm": ("unit", Setting(has_norm=True)),
     "100 times its update in the last round": ("last", Setting()),
@@ -98,7 +111,7 @@ class Honest(NamedTuple):
     """What the guard did to a task without a mistake."""
 
     is_reported: bool
-    has_same_bytes: bool
+    has_left_out: bool
     lost: float
 
 
@@ -117,28 +130,28 @@ class _Simulation:
         setting = self._setting = case.setting
         self._seed = [case.seed, case.count, zlib.crc32(f"{case.data}{setting}".encode())]
         random = np.random.default_rng(self._seed)
-        if setting.division == "hospitals":
-            self._members, self._test = members.hospitals(case.data, case.heart, random)
+        if setting.division.endswith("hospitals"):
+            self._members, self._test = members.hospitals(case.data, setting.division, case.heart, random)
         else:
             self._members, self._test = members.divide(case.data, setting.division, case.count, random)
-        self._rate = 0.003 if setting.is_adam else 0.1 if self._test.y.shape[1] > 1 else 0.02
+        self._habits = [setting.habits(random) for _ in self._members]
         self._first = self._new_weights(random)
         if setting.is_pretrained:
             pooled = Examples(*map(np.concatenate, zip(*self._members[1:], strict=True)))
-            self._first = network.train(
-                self._first, pooled, random, rate=self._rate, epochs=_PRETRAINING, is_adam=False
-            )
+            self._first = network.train(self._first, pooled, random, _PRETRAINING)
         self.odd = "0" if setting.division == "sole" else str(len(self._members) - 1)
 
     def run(self, mistakes: Mapping[int, str], *, has_guard: bool, rounds: int = ROUNDS) -> Rounds:
         """Run the task, in which the member `odd` makes these mistakes, or is `absent`, by the round's number."""
-        with task(self._first, has_guard=has_guard, server={"step": self._setting.server}) as made:
+        setting = self._setting
+        with task(self._first, has_guard=has_guard, server={"step": setting.server}, steps=setting.steps) as made:
             for number in range(1, rounds + 1):
                 trained = {}
                 for member, data in enumerate(self._members):
                     own = mistakes.get(number, "") if str(member) == self.odd else ""
                     if own != "absent":
-                        trained[str(member)] = self._train(made.weights, member, number, own), len(data.y)
+                        examples = self._habits[member].examples(len(data.y))
+                        trained[str(member)] = self._train(made.weights, member, number, own), examples
                 made.add(trained)
             return made
 
@@ -146,19 +159,14 @@ class _Simulation:
         return network.points(made.weights, self._test)
 
     def _train(self, start: Weights, member: int, number: int, mistake: str) -> Weights:
-        random, data, setting = (
-            np.random.default_rng([*self._seed, member, number]),
-            self._members[member],
-            self._setting,
-        )
+        random = np.random.default_rng([*self._seed, member, number])
+        data, habits = self._members[member], self._habits[member]
         with np.errstate(all="ignore"):
             trained = network.train(
                 self._new_weights(random) if mistake == "new weights" else start,
                 Examples(10 * data.x, data.y) if mistake == "unit" else data,
                 random,
-                rate=self._rate * (100 if mistake == "rate" else 1),
-                epochs=1 if member else setting.first_epochs,
-                is_adam=setting.is_adam,
+                replace(habits, rate=100 * habits.rate) if mistake == "rate" else habits,
             )
         if factor := {"tenfold": 10, "last": 100}.get(mistake):
             return {name: start[name] + factor * (trained[name] - start[name]) for name in start}
@@ -170,18 +178,20 @@ class _Simulation:
 
 
 def honest(case: Case) -> Honest:
-    """Run a task without a mistake, with the guard and without it."""
+    """Run a task without a mistake with the guard and, unless all updates counted, without it."""
     simulation = _Simulation(case)
-    guarded, plain = simulation.run({}, has_guard=True), simulation.run({}, has_guard=False)
+    guarded = simulation.run({}, has_guard=True)
+    plain = simulation.run({}, has_guard=False) if guarded.has_left_out else guarded
     lost = max(0.0, simulation.points(plain) - simulation.points(guarded))
-    return Honest(any(found.overlong for found in guarded.found), guarded.digest == plain.digest, lost)
+    return Honest(any(found.overlong for found in guarded.found), guarded.has_left_out, lost)
 
 
 def faulty(case: Case, mistake: str) -> Faulty:
     """Run a task with a mistake, with the guard and without it, and the task without that member."""
     simulation, during = _Simulation(case), [ROUNDS] if mistake == "last" else range(1, ROUNDS + 1)
     oracle = simulation.points(simulation.run(dict.fromkeys(during, "absent"), has_guard=False))
-    guarded, plain = (simulation.run(dict.fromkeys(during, mistake), has_guard=each) for each in (True, False))
+    guarded = simulation.run(mistakes := dict.fromkeys(during, mistake), has_guard=True)
+    plain = simulation.run(mistakes, has_guard=False) if guarded.has_left_out else guarded
     lost = (max(0.0, oracle - simulation.points(made)) for made in (guarded, plain))
     return Faulty(any(simulation.odd in found.overlong for found in guarded.found), *lost)
 
@@ -200,7 +210,7 @@ def corrected(case: Case) -> tuple[bool, bool] | None:
 
 
 def _cases(setting: Setting, seeds: Sequence[int], heart: Path | None) -> list[Case]:
-    if setting.division == "hospitals":  # They cannot be divided in three ways, so each gets three times the seeds.
+    if setting.division.endswith("hospitals"):  # Their number is fixed, so `count` only varies the seed.
         return [
             Case(name, setting, count, seed, heart) for name, count, seed in product(sites.names(heart), COUNTS, seeds)
         ]
@@ -212,7 +222,7 @@ def honest_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
     running = {name: processes.map(honest, _cases(each, [seed, seed + 1], heart)) for name, each in HONEST.items()}
     columns: Mapping[str, Callable[[Sequence[Honest]], object]] = {
         "tasks": len,
-        "keep their bytes": lambda tasks: sum(each.has_same_bytes for each in tasks),
+        "leave a member out": lambda tasks: sum(each.has_left_out for each in tasks),
         "lose over a point": lambda tasks: sum(each.lost > 1 for each in tasks),
         "most points lost": lambda tasks: f"{max(each.lost for each in tasks):.1f}",
         "have a notice": lambda tasks: sum(each.is_reported for each in tasks),
@@ -223,8 +233,8 @@ def honest_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
 def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
     """Yield the lines of a table of what one member's mistake costs."""
     running = defaultdict(list)
-    for name, (mistake, setting) in MISTAKES.items():
-        running[name] += [processes.submit(faulty, case, mistake) for case in _cases(setting, [seed], heart)]
+    for row, (name, (mistake, setting)) in enumerate(MISTAKES.items()):
+        running[name] += [processes.submit(faulty, case, mistake) for case in _cases(setting, [seed + row], heart)]
     rows = {name: [job.result() for job in jobs] for name, jobs in running.items()}
     columns: Mapping[str, Callable[[Sequence[Faulty]], object]] = {
         "tasks": len,

@@ -26,6 +26,7 @@ from fl_chaincode.training import selection
 from fl_chaincode.training.elections import Electorate
 
 HIDDEN, EPOCHS = 16, 3
+_BOUND = 64  # the largest change of a weight that the default quantisation can send
 _RATES = {"classes": 0.1, "binary": 0.1, "regression": 0.02}
 
 Mistake = Callable[[Examples, np.random.Generator], Examples]
@@ -53,8 +54,19 @@ class Run(NamedTuple):
     rounds: Sequence[Measured]
 
 
-def train(data: Dataset, tasks: Sequence[Sequence[Examples]], rounds: int, random: np.random.Generator) -> list[Run]:
-    """Run several tasks at once. `tasks` has each member's records, of which it holds out the first fifth."""
+def train(
+    data: Dataset,
+    tasks: Sequence[Sequence[Examples]],
+    rounds: int,
+    random: np.random.Generator,
+    *,
+    rate: float = 1,
+    last: float = 1,
+) -> list[Run]:
+    """Run several tasks at once. `tasks` has each member's records, of which it holds out the first fifth.
+
+    All members multiply the usual learning rate by `rate`, and the first multiplies its last update by `last`.
+    """
     network = Network(data, HIDDEN)
     holdouts = [[part.take(np.arange(len(part.y) // 5)) for part in task] for task in tasks]
     training = Stack.of([[part.take(np.arange(len(part.y) // 5, len(part.y))) for part in task] for task in tasks])
@@ -65,7 +77,9 @@ def train(data: Dataset, tasks: Sequence[Sequence[Examples]], rounds: int, rando
     known = np.zeros((len(tasks), 0, weights.shape[1]), np.float32)
     measured: list[list[Measured]] = [[] for _ in tasks]
     for number in range(1, rounds + 1):
-        updates = network.train(weights, training, _RATES[data.kind], EPOCHS, random)
+        updates = network.train(weights, training, rate * _RATES[data.kind], EPOCHS, random)
+        updates[:, 0] *= last if number == rounds else 1
+        updates = np.nan_to_num(updates).clip(-_BOUND, _BOUND)
         after = weights + (shares[..., None] * updates).sum(1)
         for index, held in enumerate(holdouts):
             _, by_merit = score_round(network, weights[index], updates[index], known[index], held, scales[index])

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Executor
-from itertools import product
+from itertools import chain, product, repeat
 from pathlib import Path
 from statistics import fmean
 from typing import NamedTuple
@@ -35,6 +35,14 @@ KNOWN_IN_ROUND_4, HONEST_ROUNDS = 3, 12
 """A round's metrics are published with the next round's model."""
 EQUAL, LOSS_ONLY = "equal data", "equal data, classifiers without `accuracy`"
 SIZED, SKEWED = "equal data, but down to an eighth of the records", "skewed labels"
+RUINED_SIZE, RUINED_ROUNDS = 200, 6
+RUINS = {
+    "all have 30 times the rate": (EQUAL, {"rate": 30}),
+    "all have 30 times the rate, skewed labels": (SKEWED, {"rate": 30}),
+    "one sends -30 times its last update": (EQUAL, {"last": -30}),
+    "one sends -30 times its last update, skewed labels": (SKEWED, {"last": -30}),
+}
+"""Ways to make a task diverge: the division of the records, and the options of `train`."""
 
 
 class Trial(NamedTuple):
@@ -42,6 +50,7 @@ class Trial(NamedTuple):
 
     Attributes:
         names_another: Whether a notice names a member other than the first, which is the one that makes any mistake.
+        suggests_exclusion: Whether a notice has a command that continues without a member.
     """
 
     case: str
@@ -51,13 +60,50 @@ class Trial(NamedTuple):
     is_masked: bool
     has_notice: bool
     names_another: bool
+    suggests_exclusion: bool
 
 
-def section(processes: Executor, heart: Path | None) -> Iterator[str]:
-    """Run all simulations in parallel, and yield the text of the tables."""
-    divided = [processes.submit(on_divided_table, *cell) for cell in product(TABLES, MEMBERS, SIZES)]
-    real = [processes.submit(at_real_sites, name, heart) for name in sites.names(heart)]
-    yield "\n\n".join(tables(*([trial for job in jobs for trial in job.result()] for jobs in (divided, real))))
+def section(processes: Executor, _heart: Path | None) -> Iterator[str]:
+    """Run the simulations on divided tables in parallel, and yield the text of their tables."""
+    jobs = [processes.submit(on_divided_table, *cell) for cell in product(TABLES, MEMBERS, SIZES)]
+    yield "\n\n".join(tables([trial for job in jobs for trial in job.result()]))
+
+
+def hospitals(processes: Executor, heart: Path | None) -> Iterator[str]:
+    """Yield a table of how many tasks of honest hospitals have a notice, and how many suggest an exclusion."""
+    jobs = {name: processes.submit(at_real_sites, name, heart) for name in sites.names(heart)}
+    real = {name: job.result() for name, job in jobs.items()}
+    counts = {name: str(trials[0].members) for name, trials in real.items()}
+    rows = [
+        [name, counts.get(name, ""), _shares(trials), _shares(trials, "suggests_exclusion")]
+        for name, trials in (real | {"**all**": list(chain(*real.values()))}).items()
+    ]
+    yield markdown_table(["honest, real hospitals", "members", "with a notice", "that suggests an exclusion"], rows)
+
+
+def divergence(processes: Executor, _heart: Path | None) -> Iterator[str]:
+    """Yield a table of the members that the problem `diverges` names."""
+    jobs = {case: processes.map(blamed, TABLES, repeat(case)) for case in RUINS}
+    rows = []
+    for case, job in jobs.items():
+        tasks, liars = list(chain(*job)), {FAULTY} if "last" in RUINS[case][1] else set()
+        liar = str(sum(bool(named & liars) for named in tasks)) if liars else ""
+        rows.append([case, str(len(tasks)), liar, str(sum(bool(named - liars) for named in tasks))])
+    yield markdown_table(["cause", "tasks that diverge", "name the liar", "name an honest member"], rows)
+
+
+def blamed(table: Table, case: str) -> list[set[str]]:
+    """Return the members that `diverges` names in each task that has this problem, for one of the `RUINS`."""
+    data, random = public_tables.load(table)[0], np.random.default_rng([SEED, TABLES.index(table)])
+    (division, changes), named = RUINS[case], []
+    for members in MEMBERS[:2]:
+        divisions = [_divide(data, division, members, RUINED_SIZE, random) for _ in range(TASKS // 2)]
+        with np.errstate(all="ignore"):
+            runs = train(data, divisions, RUINED_ROUNDS, random, **changes)
+        for run in runs:
+            found = [each for each in chain(*problems_by_round(run, is_masked=False)) if each.kind == "diverges"]
+            named += [{member for each in found for member in each.members}] if found else []
+    return named
 
 
 def on_divided_table(table: Table, members: int, size: int, tasks: int = TASKS) -> list[Trial]:
@@ -110,10 +156,11 @@ def _trials(run: Run, case: str, data: str, size: int) -> Iterator[Trial]:
         problems = [problem for each in problems_by_round(run, is_masked=is_masked) for problem in each]
         has_notice = any(case not in MISTAKES or FAULTY in problem.members for problem in problems)
         names_another = any(member != FAULTY for problem in problems for member in problem.members)
-        yield Trial(case, data, len(run.examples), size, is_masked, has_notice, names_another)
+        suggests_exclusion = any("--without" in problem.command for problem in problems)
+        yield Trial(case, data, len(run.examples), size, is_masked, has_notice, names_another, suggests_exclusion)
 
 
-def tables(divided: Sequence[Trial], real: Sequence[Trial]) -> Iterator[str]:
+def tables(divided: Sequence[Trial]) -> Iterator[str]:
     """Yield tables in Markdown with the share of tasks that had a notice, as "plain / masked"."""
     by_members = [f"{members} members" for members in MEMBERS]
     for heading, cases in (("one member's mistake", MISTAKES), ("all honest", (EQUAL, LOSS_ONLY, SIZED, SKEWED))):
@@ -132,9 +179,6 @@ def tables(divided: Sequence[Trial], real: Sequence[Trial]) -> Iterator[str]:
     others = (_shares(divided, "names_another", case=case, size=SIZES[0]) for case in MISTAKES)
     rows.append(["an honest member is named", *others, ""])
     yield markdown_table([f"by table, {SIZES[0]} records each", *MISTAKES, f"honest, {EQUAL}"], rows)
-    hospitals = {trial.data: trial.members for trial in real}
-    rows = [[name, str(members), _shares(real, data=name)] for name, members in hospitals.items()]
-    yield markdown_table(["honest, real hospitals", "members", "with a notice"], rows)
 
 
 def _shares(trials: Iterable[Trial], counted: str = "has_notice", **wanted: object) -> str:

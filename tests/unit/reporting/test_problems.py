@@ -122,6 +122,56 @@ def test_a_ruined_model_is_blamed_on_nobodys_records():
     assert (problem.members, problem.command) == ((), "fabric-fl task next task task-2 --best")
 
 
+@pytest.mark.parametrize(
+    ("negative", "is_masked", "members"),
+    [
+        ({3: [2]}, False, [3]),
+        ({3: [1, 2]}, False, []),
+        ({2: [0]}, False, []),
+        ({4: [0]}, False, []),
+        ({3: [2]}, True, []),
+    ],
+)
+def test_divergence_names_the_only_member_with_a_negative_score_for_the_first_ruined_model(
+    negative, is_masked, members
+):
+    measured = []
+    for number, loss in enumerate([1, 1.1, *[10] * 25], 1):  # The ruin is then no longer among the recent rounds.
+        scores = np.full((3, 2, 3), 1000)
+        scores[:, :, negative.get(number, [])] = -1000
+        measured.append(Measured([encode_metrics({"loss": loss})] * 3, scores))
+
+    *_, problems = problems_by_round(Run([80] * 3, [20] * 3, measured), is_masked=is_masked)
+
+    assert named(problems, "diverges") == members
+    assert ("For model 3, only the update of Org03MSP had a negative score." in problems[-1].finding) == bool(members)
+    assert problems[-1].command == "fabric-fl task next task task-2 --best"
+
+
+@pytest.mark.parametrize(
+    ("harmful", "rounds", "loss", "is_suggested"),
+    [(2, 2, 1, False), (3, 3, 1, True), (3, 5, 1, True), (3, 6, 1, False), (1, 1, 3, True)],
+)
+def test_harm_suggests_an_exclusion_if_it_lasts_or_the_members_loss_confirms_it(harmful, rounds, loss, is_suggested):
+    scores = np.full((rounds, 3, 2, 3), 1000)
+    scores[:harmful, :, :, 2] = -50_000
+    metrics = [encode_metrics({"loss": each}) for each in (1, 1, loss)]
+
+    *_, problems = problems_by_round(
+        Run([800] * 3, [200] * 3, [Measured(metrics, each) for each in scores]), is_masked=False
+    )
+
+    assert named(problems, "harmful") == [3]
+    assert [each.kind for each in problems if each.command.endswith("--without Org03MSP")] == ["harmful"] * is_suggested
+
+
+def test_a_high_loss_suggests_no_exclusion():
+    [problem] = problems_after([1, 1, 3])
+
+    assert (problem.kind, problem.command) == ("misfit", "")
+    assert problem.advice.endswith("can check the data and, while the task runs, restart the job with a correction.")
+
+
 def test_a_task_without_any_usable_model_offers_no_way_back():
     [problem] = problems_after([float("inf")] * 3)
 

@@ -17,18 +17,34 @@ def scenario():
     return scenario
 
 
+def served(scenario, folder):
+    return ServedPages(scenario.ledger, folder, Organization.create("org1", ORG1, client_attributes=ATTRIBUTES))
+
+
 @pytest.fixture
 def pages(scenario, tmp_path):
-    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
-    with ServedPages(scenario.ledger, tmp_path, organisation) as served:
-        yield served
+    with served(scenario, tmp_path) as pages:
+        yield pages
 
 
-def test_the_page_shows_the_finding_and_the_command(pages):
+def test_the_page_shows_the_finding_and_suggests_no_exclusion(pages):
     html = pages.get("/tasks/heart").text
 
     assert html.count("Model 40 is far worse on the held-out records of Lakeview Medical Centre") == 1
-    assert f"fabric-fl task next heart heart-2 --best --without {ORG3} --profile " in html
+    assert "--without" not in html
+
+
+class Diverging(Consortium):
+    def metrics_of(self, who, number):
+        return super().metrics_of(who, number) | {"loss": 10**6 * 10**number}
+
+
+def test_the_page_shows_a_problems_command(tmp_path):
+    scenario = Diverging()
+    scenario.play_task("heart", 5, 3)
+
+    with served(scenario, tmp_path) as pages:
+        assert "fabric-fl task next heart heart-2 --best --profile " in pages.get("/tasks/heart").text
 
 
 def test_metrics_count_a_running_tasks_problems_by_kind(pages):

@@ -9,6 +9,7 @@ from sklearn.preprocessing import scale
 from torch import nn
 
 import fabric_fl as fl
+from fabric_fl.testing import check_private_loop
 
 features, labels = load_breast_cancer(return_X_y=True)
 features = scale(features).astype("float32")  # In real use, agree on a scale that does not come from the records.
@@ -26,6 +27,8 @@ def fit(net, job):
         nn.functional.cross_entropy(net(x), y).backward()
         optimizer.step()
 
+
+print(check_private_loop(net, data["North"], fit=fit))
 
 with fl.local_network(names) as network:
     network.declare("care", data, epsilon=3)

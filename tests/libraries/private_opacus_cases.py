@@ -385,4 +385,6 @@ def test_another_network_without_the_private_folder_cannot_reproduce_the_noise_o
 def test_the_example_with_noise_runs(capsys):
     runpy.run_path(str(EXAMPLES / "own_private.py"))
 
-    assert float(capsys.readouterr().out.split()[-1]) > 0.8
+    checked, _, accuracy = capsys.readouterr().out.rpartition("accuracy on other patients:")
+    assert f"```text\n{checked}accuracy" in (EXAMPLES.parent / "docs" / "own-code.md").read_text()
+    assert (checked.startswith("Replacing or removing"), float(accuracy) > 0.8) == (True, True)

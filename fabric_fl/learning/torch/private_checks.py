@@ -35,6 +35,7 @@ def require_opacus(net: Any) -> None:
         ModelError: Opacus does not support a layer, or a trained weight has fewer than 32 bits.
     """
     require_package("opacus", "Opacus, which `job.private` needs,")
+    from opacus import GradSampleModule
     from opacus.validators import ModuleValidator
 
     for name, layer in unwrapped(net).named_modules():
@@ -47,12 +48,24 @@ def require_opacus(net: Any) -> None:
                 remedy="All organisations and the creator use the module that `opacus.validators.ModuleValidator.fix` "
                 "returns.",
             )
+        if trained and type(layer) not in GradSampleModule.GRAD_SAMPLERS and (buffers := dict(layer.named_buffers())):
+            raise ModelError(
+                f"Opacus cannot compute each record's gradient in {layer_name(name, layer)}, which has both weights "
+                f"and the buffer {next(iter(buffers))}",
+                code="FL-PRIVACY-TRAINER",
+                remedy="Freeze the weights that it holds itself, or move them into a layer without buffers.",
+            )
         if any(weight.element_size() < 4 for weight in trained):
             raise ModelError(
                 f"the layer {name} has fewer than 32 bits, in which gradients cannot be clipped exactly",
                 code="FL-PRIVACY-TRAINER",
                 remedy="Keep every layer from the first trained one on in float32.",
             )
+
+
+def layer_name(name: str, layer: Any) -> str:
+    """Return a phrase for a layer with this name in its module, such as "the layer head (Linear)"."""
+    return f"{f'the layer {name}' if name else 'the module'} ({type(layer).__name__})"
 
 
 def batch_normalisations(net: Any) -> list[tuple[str, Any]]:
@@ -74,6 +87,17 @@ def require_private_state(optimizer: Any) -> None:
 def note_private_state(optimizer: Any) -> None:
     """Note that only noisy gradients have led to an optimizer's present state, so a later round may use it."""
     _PRIVATE_STATES[optimizer] = _checksums_of_state(optimizer)
+
+
+def layer_error(layer: str, error: Exception) -> TrainerError:
+    """Return the error for a layer, named by `layer_name`, in which Opacus has raised `error`."""
+    return TrainerError(
+        f"Opacus cannot compute each record's gradient in {layer}: {str(error).partition(chr(10))[0][:200]}",
+        remedy="Call the layer with one tensor, without a keyword, and with a row for each record. Replace `nn.RNN` by "
+        "`opacus.layers.DPRNN`, and `nn.EmbeddingBag` by `nn.Embedding` and a mean. If your own layer holds an "
+        "`nn.Parameter`, move that into a small layer that returns one tensor and draws no random numbers. Or freeze "
+        "the layer. Nothing was sent.",
+    )
 
 
 def loop_error(message: str) -> TrainerError:

@@ -5,7 +5,8 @@ computes each record's gradient. The clipping, the batches and the noise are tho
 from the operating system. The user's optimizer sees only noisy gradients, so any optimizer may be used.
 
 The checks catch mistakes. They cannot see every way to mix the records of a batch, decisions that follow from the
-training loss, or other data in a batch's place.
+training loss, or other data in a batch's place. `fabric_fl.testing.check_private_loop` sees more, with a subclass of
+`PrivateRound`.
 """
 
 from __future__ import annotations
@@ -100,11 +101,18 @@ class PrivateRound:
         )
         # A learning rate schedule needs `step` to be a method of the optimizer itself.
         self._optimizer.step = MethodType(lambda _, closure=None: self._step(closure), self._optimizer)
-        # `parts`, the batches per step, must not depend on the sample, because a learning rate schedule may count them.
-        at_once = max(1, GRADIENT_BYTES // sum(weight.nbytes for weight in self._gradients.weights))
-        parts = math.ceil(self._records / self._sgd.batches / at_once)
-        read = _batch_reader(data, self._containers)
+        read, parts = _batch_reader(data, self._containers, self._example), self._batches_per_step()
         return self._optimizer, PrivateBatches(self._batches(read, parts), self._steps * parts)
+
+    def _batches_per_step(self) -> int:
+        """Return a number that does not depend on the sample, because a learning rate schedule may count batches."""
+        return math.ceil(self._records / self._sgd.batches / records_at_once(self._gradients.weights))
+
+    def _sample(self, _step: int, /) -> Array:
+        return self._sgd.poisson_sample(self._records)
+
+    def _example(self, data: Any, row: int) -> Any:
+        return data[row]
 
     def _require_arguments(self, model: Any, optimizer: Any, data: Any) -> None:
         if self._optimizer is not None:
@@ -126,8 +134,8 @@ class PrivateRound:
 
         In place of an empty batch, which many models reject, the loop gets one record whose gradient is discarded.
         """
-        for _ in range(self._steps):
-            for part, rows in enumerate(np.array_split(self._sgd.poisson_sample(self._records), parts), 1):
+        for step in range(self._steps):
+            for part, rows in enumerate(np.array_split(self._sample(step), parts), 1):
                 self._rows, self._ends_step = rows, part == parts
                 self._gradients.begin(max(len(rows), 1))
                 yield read(rows if len(rows) else np.zeros(1, np.intp))
@@ -193,7 +201,12 @@ class PrivateBatches:
         return self._count
 
 
-def _batch_reader(data: Any, containers: Containers) -> Callable[[Array], Any]:
+def records_at_once(weights: Sequence[Any]) -> int:
+    """Return the number of records whose gradients of these weights fit into `GRADIENT_BYTES`; at least 1."""
+    return max(1, GRADIENT_BYTES // sum(int(weight.nbytes) for weight in weights))
+
+
+def _batch_reader(data: Any, containers: Containers, example: Callable[[Any, int], Any]) -> Callable[[Array], Any]:
     """Return a function that makes a batch of tensors from the examples at some indices."""
     torch_data = torch.utils.data
     collate = torch_data.default_collate
@@ -210,7 +223,7 @@ def _batch_reader(data: Any, containers: Containers) -> Callable[[Array], Any]:
     count = containers.count(data) or 0
     if hasattr(data, "shape") or isinstance(data, tuple | Mapping) or len(data) != count:  # Each array is a column.
         return lambda rows: torch_data.default_convert(containers.select(data, count, rows))
-    return lambda rows: collate([data[row] for row in rows.tolist()])
+    return lambda rows: collate([example(data, row) for row in rows.tolist()])
 
 
 def _is_same(now: Any, expected: Any) -> bool:

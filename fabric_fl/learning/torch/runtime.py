@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import importlib.util
 import sys
+from collections.abc import Callable
+from contextlib import AbstractContextManager
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -46,6 +48,14 @@ if TYPE_CHECKING:
     import torch as torch  # noqa: PLC0414 -- the alias exports the name
 else:
     torch = _LazyTorch()
+
+
+def function_mode(intercept: Callable[..., Any]) -> AbstractContextManager[Any]:
+    """Return a context in which `intercept(function, args, kwargs)` makes each of this thread's calls of PyTorch."""
+    methods = {"__torch_function__": lambda _mode, function, _types, *call: intercept(function, *call)}
+    # The class is made here, because PyTorch is imported lazily.
+    mode: AbstractContextManager[Any] = type("Mode", (torch.overrides.TorchFunctionMode,), methods)()
+    return mode
 
 
 @cache

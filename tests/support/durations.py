@@ -1,27 +1,40 @@
-"""A pytest plugin: how long each file of tests took, on the clock and of the processors.
+"""A pytest plugin: how long each file of tests took, on the clock and in processor time.
 
-The processor time includes the processes that the tests started and waited for, and does not depend on what else the
-machine does. Everything goes to build/test-durations.json, and the longest files into the summary.
-`--keep-durations` also writes the processor times to tests/durations.json, which decides which files are slow.
+Processor time includes all processes that the tests started, and hardly depends on what else the machine does. The
+summary names the longest files. `--note-durations` adds the figures to build/test-durations.json. Run as a program, for
+`make test-durations`, this copies them into tests/durations.json, which divides the tests into parts.
 """
 
 from __future__ import annotations
 
 import json
-import os
+import sys
 from collections import defaultdict
-from collections.abc import Generator
+from collections.abc import Callable, Generator
+from contextlib import ExitStack
 from pathlib import Path
+from typing import Any
 
 import pytest
+from process_time import process_clock
 
-REPORT = Path(__file__).parents[2] / "build" / "test-durations.json"
-KEPT = Path(__file__).parents[1] / "durations.json"
+TESTS = Path(__file__).parents[1]
+REPORT = TESTS.parent / "build" / "test-durations.json"
+KEPT = TESTS / "durations.json"
 _SHOWN = 10
 
 
+def _read(file: Path) -> dict[str, Any]:
+    return json.loads(file.read_text()) if file.exists() else {}
+
+
+def _write(file: Path, figures: dict[str, Any]) -> None:
+    file.parent.mkdir(exist_ok=True)
+    file.write_text(json.dumps(figures, indent=1, sort_keys=True) + "\n")
+
+
 class Durations:
-    """Add up what the reports say, where several processes test in the one that started them."""
+    """Add up the reports' times, in the process that reports."""
 
     def __init__(self) -> None:
         self._files: defaultdict[str, dict[str, float]] = defaultdict(lambda: {"seconds": 0.0, "processor_s": 0.0})
@@ -32,44 +45,53 @@ class Durations:
         file["processor_s"] += getattr(report, "processor_s", 0.0)
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
+        if terminalreporter.config.option.note_durations:
+            _write(REPORT, _read(REPORT) | self._files)
         if len(self._files) <= _SHOWN:
             return
         longest = sorted(self._files.items(), key=lambda file: file[1]["processor_s"], reverse=True)
-        rounded = {name: {what: round(value, 1) for what, value in times.items()} for name, times in longest}
-        REPORT.parent.mkdir(exist_ok=True)
-        REPORT.write_text(json.dumps(rounded, indent=1) + "\n")
-        if terminalreporter.config.option.keep_durations:
-            kept = {name.removeprefix("tests/"): times["processor_s"] for name, times in sorted(rounded.items())}
-            KEPT.write_text(json.dumps(kept, indent=1) + "\n")
         total = sum(times["processor_s"] for _, times in longest)
-        terminalreporter.write_line(f"processor time: {total:.0f} s; of each file in {REPORT}, most in")
+        terminalreporter.write_line(f"processor time: {total:.0f} s, most of it in")
         for name, times in longest[:_SHOWN]:
             terminalreporter.write_line(f"{times['processor_s']:6.0f} s  {name} (clock: {times['seconds']:.0f} s)")
 
 
-def _processor_s() -> float:
-    return sum(os.times()[:4])
-
-
 class Meter:
-    """Note in each report what processor time has passed since the one before it."""
+    """Note in each report how much processor time has passed since the one before it."""
 
-    def __init__(self) -> None:
-        self._before = _processor_s()
+    def __init__(self, clock: Callable[[], float]) -> None:
+        self._clock, self._before = clock, clock()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtest_makereport(self) -> Generator[None, pytest.TestReport, pytest.TestReport]:
         report = yield
-        now = _processor_s()
+        now = self._clock()
         report.processor_s, self._before = now - self._before, now
         return report
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--keep-durations", action="store_true", help="write tests/durations.json")
+    parser.addoption("--note-durations", action="store_true", help=f"add each file's time to build/{REPORT.name}")
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(Meter())
-    if not hasattr(config, "workerinput"):
+    is_worker = hasattr(config, "workerinput")
+    if is_worker or not config.getoption("numprocesses", None):
+        cleanup = ExitStack()
+        config.add_cleanup(cleanup.close)
+        config.pluginmanager.register(Meter(cleanup.enter_context(process_clock())))
+    if not is_worker:
         config.pluginmanager.register(Durations())
+
+
+def main() -> None:
+    """Copy the noted processor times into tests/durations.json, and drop the files that no longer exist."""
+    noted = {name.removeprefix("tests/"): round(times["processor_s"], 1) for name, times in _read(REPORT).items()}
+    if not noted:
+        sys.exit("No test has been timed in this checkout. Run .ci/run, or some of its parts, first.")
+    _write(KEPT, {name: seconds for name, seconds in (_read(KEPT) | noted).items() if (TESTS / name).exists()})
+    print(f"tests/{KEPT.name} has the new times of {len(noted)} files.")
+
+
+if __name__ == "__main__":
+    main()

@@ -18,7 +18,7 @@ from hypothesis.internal.conjecture import providers
 from hypothesis.internal.constants_ast import Constants, constants_from_module
 
 ROOT = Path(__file__).parents[2]
-_PRODUCT = ("fabric_fl", "hlf", "chaincode", "device")
+PRODUCT = ("fabric_fl", "hlf", "chaincode", "device")
 
 
 class Unread(pytest.Item):
@@ -85,7 +85,7 @@ class Progress:
 def constants_of_the_product() -> Constants:
     """Return the numbers and words in all its files."""
     constants = providers._local_constants  # empty, and in order
-    for path in sorted(path for folder in _PRODUCT for path in (ROOT / folder).rglob("*.py")):
+    for path in sorted(path for folder in PRODUCT for path in (ROOT / folder).rglob("*.py")):
         module = ModuleType(path.stem)
         module.__file__ = str(path)
         read = constants_from_module(module)

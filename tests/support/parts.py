@@ -1,18 +1,18 @@
-"""A pytest plugin that divides the files of tests in two: `--part=quick` for `make test`, and `--part=rest`.
+"""A pytest plugin that divides the files of tests into parts, by their times in tests/durations.json.
 
-Each file is in exactly one part.
+Each file is `quick`, or in one part of `rest` or `libraries`. `--part=rest` runs all the parts `rest-1`, `rest-2`, ….
 """
 
 from __future__ import annotations
 
 import json
+from collections import Counter
 from functools import cache
 from pathlib import Path
 
 import pytest
-from durations import KEPT
+from durations import KEPT, TESTS
 
-TESTS = Path(__file__).parents[1]
 NETWORKS = (
     "integration/test_buttons_browser.py",
     "integration/test_masked_network.py",
@@ -21,28 +21,81 @@ NETWORKS = (
     "released/test_released_files.py",
 )
 """Files that start real networks and are among the quick tests all the same."""
+COUNTS = {"rest": 4, "libraries": 2}
+"""The number of parts of each kind of slow test. `.ci/run` and `make help` name them."""
+PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
+LIMIT_S = 1000
+"""The processor time of a part that ends within ten minutes on two cores."""
 _QUICK_S = 4
+_UNMEASURED_S = 20  # what a new slow file is assumed to take
 
 
 @cache
 def measured() -> dict[str, float]:
-    """Return the processor seconds of each file, as `make test-durations` measured them."""
+    """Return the processor seconds of each file, by its path within tests/."""
     return json.loads(KEPT.read_text())
 
 
-def is_quick(path: Path) -> bool:
-    """Return whether a file belongs to `make test`. One that was never measured does, unless it starts networks."""
-    name = path.relative_to(TESTS).as_posix()
-    if name.startswith(("integration/", "conformance/")) or name in NETWORKS:
-        return name in NETWORKS
-    return measured().get(name, 0) <= _QUICK_S
+def files() -> list[str]:
+    """Return all files of tests that CI runs, by their paths within tests/."""
+    found = [*TESTS.rglob("test_*.py"), *TESTS.glob("libraries/*_cases.py")]
+    return sorted(path.relative_to(TESTS).as_posix() for path in found if "node_modules" not in path.parts)
+
+
+def kind_of(file: str) -> str:
+    """Return "quick", "rest" or "libraries". A file that was never measured is quick, unless it starts networks."""
+    if file.startswith("libraries/"):
+        return "libraries"
+    is_slow = file.startswith(("integration/", "conformance/")) or measured().get(file, 0) > _QUICK_S
+    return "rest" if is_slow and file not in NETWORKS else "quick"
+
+
+def seconds(file: str) -> float:
+    """Return a file's measured processor time, or an estimate."""
+    return measured().get(file, 1 if kind_of(file) == "quick" else _UNMEASURED_S)
+
+
+def together(file: str) -> str:
+    """Return whose work a file is: TensorFlow takes long to start, and what it has compiled serves the next file."""
+    name = Path(file).stem
+    if name in ("test_models_export", "test_tff_program_state", "test_tff_server_steps", "test_tff_ten_rounds"):
+        return "TensorFlow: rounds"
+    return "TensorFlow: trainers" if name.startswith("test_tff_") or name == "test_bad_input_tff" else file
+
+
+@cache
+def _work() -> Counter[str]:
+    work: Counter[str] = Counter()
+    for file in files():
+        work[together(file)] += seconds(file)
+    return work
+
+
+def work_s(file: str) -> float:
+    """Return the processor time of a file and of those that run together with it."""
+    return _work()[together(file)]
+
+
+@cache
+def divided() -> dict[str, str]:
+    """Return the part of each file. The longest work is assigned first, each to the part that has least so far."""
+    load = dict.fromkeys(PARTS, 0.0)
+    parts: dict[str, str] = {}
+    chosen: dict[tuple[str, str], str] = {}
+    for file in sorted(files(), key=work_s, reverse=True):
+        kind = kind_of(file)
+        lightest = min((part for part in PARTS if part.startswith(kind)), key=load.__getitem__)
+        parts[file] = chosen.setdefault((kind, together(file)), lightest)
+        load[parts[file]] += seconds(file)
+    return parts
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--part", choices=("quick", "rest"), required=True, help="which files of tests to run")
+    parser.addoption("--part", choices=(*COUNTS, *PARTS), required=True, help="which files of tests to run")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    if collection_path.match("test_*.py") and is_quick(collection_path) != (config.option.part == "quick"):
-        return True
-    return None
+    if not collection_path.is_relative_to(TESTS):
+        return None
+    part = divided().get(collection_path.relative_to(TESTS).as_posix())
+    return True if part and config.option.part not in (part, part.partition("-")[0]) else None

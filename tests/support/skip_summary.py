@@ -18,6 +18,10 @@ def is_accepted(message: str) -> bool:
     return any(fnmatchcase(message, pattern) for group in groups for pattern in group["messages"])
 
 
+def skip_message(report: pytest.TestReport | pytest.CollectReport) -> str:
+    return "expected to fail" if hasattr(report, "wasxfail") else report.longrepr[2].removeprefix("Skipped: ")
+
+
 class SkipSummary:
     """Collect the skips of tests and of whole files, in the process that reports."""
 
@@ -27,8 +31,7 @@ class SkipSummary:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport | pytest.CollectReport) -> None:
         if report.skipped:
-            message = "expected to fail" if hasattr(report, "wasxfail") else report.longrepr[2]
-            self._skipped[message.removeprefix("Skipped: ")].append(report.nodeid)
+            self._skipped[skip_message(report)].append(report.nodeid)
 
     pytest_collectreport = pytest_runtest_logreport
 

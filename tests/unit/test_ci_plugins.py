@@ -97,3 +97,15 @@ def test_a_library_without_a_passed_case_fails_the_run(tmp_path):
 
     assert status == 1
     assert "FAILED Flower: no case passed" in lines
+
+
+def test_a_part_needs_a_passed_case_only_of_its_own_libraries(tmp_path):
+    files = {
+        "libraries/keras_cases.py": PASSES,
+        "libraries/flower_cases.py": "pytest.importorskip('no_such_library')",
+    }
+
+    status, lines = run(tmp_path, files, "-p", "library_counts", "-p", "parts", "--part=libraries-1")
+
+    assert status == 1
+    assert [line for line in lines if line.startswith("FAILED")] == ["FAILED Flower: no case passed"]

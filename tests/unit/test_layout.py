@@ -9,7 +9,6 @@ import sys
 import tomllib
 from pathlib import Path
 
-import parts
 import pytest
 from library_counts import libraries_of
 from locked_extras import listed
@@ -68,7 +67,7 @@ def test_make_help_lists_every_target():
     assert targets >= {"network-up", "network-down", "network-status"}
 
 
-@pytest.mark.parametrize("target", ["test", "test-rest", "test-libraries", "test-core"])
+@pytest.mark.parametrize("target", ["test", "test-rest", "test-libraries", "test-oldest-flower", "test-core"])
 def test_each_target_of_continuous_integration_passes_its_options_to_pytest(target):
     variables = BY_HAND | {"TEST_OPTIONS": "--only-accepted-skips"}
 
@@ -118,17 +117,6 @@ def test_no_two_files_of_tests_have_the_same_name():
     names = [path.name for path in (ROOT / "tests").rglob("test_*.py") if "node_modules" not in path.parts]
 
     assert sorted(name for name in set(names) if names.count(name) > 1) == []
-
-
-def test_the_quick_tests_name_only_files_that_exist():
-    assert [name for name in parts.NETWORKS if not (ROOT / "tests" / name).is_file()] == []
-
-
-def test_measured_durations_decide_which_files_are_slow(monkeypatch):
-    monkeypatch.setattr(parts, "measured", lambda: {"unit/test_a.py": 4.1, "unit/test_b.py": 0.3})
-    names = ("unit/test_a.py", "unit/test_b.py", "unit/test_new.py", "integration/test_new.py", parts.NETWORKS[0])
-
-    assert [parts.is_quick(ROOT / "tests" / name) for name in names] == [False, True, True, False, True]
 
 
 def test_make_reports_a_missing_python_in_one_sentence():

@@ -1,0 +1,143 @@
+"""A run of tests continues after an interruption or a failure, unless the checkout has changed."""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from parts import PARTS
+
+ROOT = Path(__file__).parents[2]
+OUTSIDE_CI = {name: value for name, value in os.environ.items() if name != "CI"}
+TEST = """
+import os, pathlib, pytest
+def test_first(): pass
+def test_second():
+    name = pathlib.Path(__file__).stem
+    with open("build/ran", "a") as ran:
+        print(name, file=ran)
+    if name == os.environ.get("INTERRUPT"):
+        raise KeyboardInterrupt
+    if name == os.environ.get("SKIP"):
+        pytest.skip("for a reason that CI does not accept")
+    assert name != os.environ.get("FAIL")
+"""
+MAKE = """#!/bin/sh
+case "$*" in *python\\ *) exit;; esac
+shift
+echo "$*" >>build/ran
+[ "$*" != "$INTERRUPT" ] || kill -INT 0
+case "|$FAIL|" in *"|$*|"*) echo "FAILED a test of $*"; echo "further output"; exit 2;; esac
+"""
+
+
+@pytest.fixture
+def checkout(tmp_path):
+    """A repository with this project's .ci, three files of tests, and a `make` that notes what it is asked for."""
+    shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    files = {".gitignore": "build\n__pycache__\n.*_cache", "pytest.ini": "[pytest]", "notes.txt": "", "make": MAKE}
+    for name, text in (files | {f"test_{letter}.py": TEST for letter in "abc"}).items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "make").chmod(0o755)
+    (tmp_path / "build").mkdir()
+    for command in ("init", "add .", "-c user.name=Test -c user.email=test@example.org commit -m first"):
+        subprocess.run(["git", *command.split()], cwd=tmp_path, capture_output=True, check=True)
+    return tmp_path
+
+
+def run(checkout, command, **variables):
+    """Return the finished command, and the names that it has noted."""
+    (checkout / "build/ran").write_text("")
+    done = subprocess.run(
+        command,
+        cwd=checkout,
+        env=OUTSIDE_CI | variables,
+        capture_output=True,
+        text=True,
+        check=False,
+        start_new_session=True,
+    )
+    return done, (checkout / "build/ran").read_text().splitlines()
+
+
+def run_pytest(checkout, *options, **variables):
+    plugins = [f"-p{name}" for name in ("xdist.plugin", "skip_summary", "file_by_file", "resume")]
+    command = [sys.executable, "-m", "pytest", *plugins, "--numprocesses=1", "--only-accepted-skips", *options]
+    variables |= {"PYTHONPATH": str(ROOT / "tests/support"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    done, ran = run(checkout, command, HYPOTHESIS_STORAGE_DIRECTORY=str(ROOT / ".hypothesis"), **variables)
+    return done.returncode, "".join(name.removeprefix("test_") for name in ran)
+
+
+def run_ci(checkout, **variables):
+    return run(checkout, [".ci/run"], PATH=f"{checkout}:{os.environ['PATH']}", **variables)
+
+
+def test_pytest_continues_until_every_file_has_passed_and_then_starts_afresh(checkout):
+    assert run_pytest(checkout, INTERRUPT="test_b") == (2, "ab")
+    assert run_pytest(checkout, FAIL="test_b") == (1, "bc")
+    assert run_pytest(checkout, SKIP="test_b") == (1, "b")
+    assert run_pytest(checkout) == (0, "b")
+    assert run_pytest(checkout) == (0, "abc")
+
+
+def test_pytest_leaves_out_nothing_in_ci_for_another_command_or_after_an_edit(checkout):
+    assert run_pytest(checkout, FAIL="test_c") == (1, "abc")
+
+    assert run_pytest(checkout, CI="true") == (0, "abc")
+    assert run_pytest(checkout, "--verbose") == (0, "abc")
+    (checkout / "notes.txt").write_text("edited")
+    assert run_pytest(checkout) == (0, "abc")
+
+
+def test_every_kind_of_change_gives_the_checkout_another_id(checkout):
+    changes = (
+        ":",
+        "echo a >notes.txt",
+        "echo b >notes.txt",
+        "echo a >'new file'",
+        "echo b >'new file'",
+        "mv 'new file' renamed",
+        "rm notes.txt",
+        "chmod +x pytest.ini",
+    )
+
+    def after(change):
+        return subprocess.check_output(f"{change} && .ci/checkout-id", shell=True, cwd=checkout)
+
+    ids = [after(change) for change in changes]
+
+    assert len(set(ids)) == len(changes)
+    assert after("touch build/ignored pytest.ini") == ids[-1]
+
+
+def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout):
+    slow = {f"test-{part.replace('-', ' PART=')}" for part in PARTS if part != "quick"}
+    slow |= {"test-oldest-flower", "test-oldest-torch"}
+
+    done, ran = run_ci(checkout, FAIL="test|test-rest PART=2", CI="true")
+
+    assert done.returncode == 1
+    assert {*ran} == {"docs", "test", *slow, "test-core PYTHON=python3.13 VENV=.venv313"}
+    assert done.stdout.splitlines()[-4:] == [
+        "make test has failed; its output is in build/ci/test.log",
+        "  FAILED a test of test",
+        "make test-rest PART=2 has failed; its output is in build/ci/test-rest_PART=2.log",
+        "  FAILED a test of test-rest PART=2",
+    ]
+
+
+def test_outside_ci_the_run_continues_until_every_part_has_passed(checkout):
+    done, everything = run_ci(checkout)
+    assert done.returncode == 0
+
+    done, ran = run_ci(checkout, FAIL="docs", INTERRUPT=everything[3])
+    assert (done.returncode, ran) == (130, everything[:4])
+    assert run_ci(checkout, CI="true")[1] == everything
+    done, ran = run_ci(checkout)
+    assert (done.returncode, ran) == (0, ["docs", *everything[3:]])
+    assert run_ci(checkout, FAIL="docs")[1] == everything
+
+    (checkout / "notes.txt").write_text("edited")
+    assert run_ci(checkout)[1] == everything

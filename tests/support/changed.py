@@ -1,23 +1,34 @@
-"""Run the tests of what has changed, for `make check-changed`.
+"""Run the tests that are closest to what has changed, for `make check-changed`.
 
-A test belongs to a change if it imports a changed file, itself or through others; of files that are no Python, if it or
-what it imports names one. Commands are followed by their names, because they are loaded so. Trainers that are loaded by
-a task's kind are not: `make test-all` runs everything. Tests that look through whole folders always run.
+A change can affect a test that imports a changed file, itself or through others; of files that are no Python, if it or
+what it imports names one. A change of the product can affect any integration test, because those start its programs.
+That is most of the tests, so they are ranked by the words that they share with the change, and the best ones run until
+the time is used up. Changed tests always run, and so do those that read whole folders of code.
+
+References:
+    Saha et al., "An information retrieval approach for regression test prioritization based on program changes", 2015.
 """
 
 from __future__ import annotations
 
 import ast
+import math
 import re
 import subprocess
 import sys
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache
+from itertools import chain, zip_longest
 from pathlib import Path
 
+import parts
+from file_by_file import PRODUCT
+
 ROOT = Path(__file__).parents[2]
-FOLDERS = ("contract", "hlf", "released", "unit")
-_SOURCES = ("fabric_fl", "hlf", "chaincode", "device", "demo", "bench", "tests")
+LIMIT_S = 120
+"""The processor time for the tests that are chosen by rank."""
+_SOURCES = (*PRODUCT, "demo", "bench", "tests")
 _ROOTS = ("chaincode", "device")  # where packages are looked for beside the project's folder
 
 
@@ -26,9 +37,9 @@ def modules() -> dict[str, Path]:
     """Return all files that can be imported, by name; those of tests by their last name alone."""
     known = {}
     for path in (path for folder in _SOURCES for path in (ROOT / folder).rglob("*.py")):
-        parts = path.relative_to(ROOT).with_suffix("").parts
-        parts = parts[-1:] if parts[0] == "tests" else parts[parts[0] in _ROOTS :]
-        known[".".join(parts).removesuffix(".__init__")] = path
+        names = path.relative_to(ROOT).with_suffix("").parts
+        names = names[-1:] if names[0] == "tests" else names[names[0] in _ROOTS :]
+        known[".".join(names).removesuffix(".__init__")] = path
     return known
 
 
@@ -99,32 +110,96 @@ def fixtures(conftest: Path, taken: set[str]) -> Iterator[Path]:
             yield from files(named(node))
 
 
-def belonging(changed: set[Path]) -> list[Path]:
-    """Return the files of tests that belong to changed files."""
-    others = {path.name for path in changed if path.suffix != ".py"}
-    changed = changed | {path for path in modules().values() if any(name in path.read_text() for name in others)}
-    tests = [path for folder in FOLDERS for path in sorted((ROOT / "tests" / folder).rglob("test_*.py"))]
-    return [test for test in tests if "rglob(" in test.read_text() or not changed.isdisjoint(needed(test))]
+@cache
+def all_tests() -> dict[Path, float]:
+    """Return the files of tests that run in this environment, each with its processor time."""
+    return {parts.TESTS / file: parts.seconds(file) for file in parts.files() if parts.kind_of(file) != "libraries"}
 
 
-def git(*arguments: str) -> list[str]:
-    done = subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, text=True, check=False)
+def affected_by(file: Path) -> list[Path]:
+    """Return the files of tests that a change of this file can affect."""
+    users = {file} if file.suffix == ".py" else {path for path in modules().values() if file.name in path.read_text()}
+    is_product = file.relative_to(ROOT).parts[0] in PRODUCT
+    return [test for test in all_tests() if (is_product and test.parent.name == "integration") or users & needed(test)]
+
+
+def reads_all_code(test: Path) -> bool:
+    return test.parent.name != "integration" and 'rglob("*.py")' in test.read_text()
+
+
+def words(text: str) -> Counter[str]:
+    """Count the names in a text, and the words within them."""
+    names = re.findall(r"[A-Za-z]\w{2,}", text)
+    pieces = (piece for name in names for piece in {name, *re.findall(r"[A-Z]?[a-z]{3,}", name)})
+    return Counter(piece.lower() for piece in pieces)
+
+
+@cache
+def words_of_tests() -> dict[Path, Counter[str]]:
+    return {test: words(test.read_text()) for test in all_tests()}
+
+
+def ranked(file: Path, change: str) -> list[Path]:
+    """Return the files of tests that a change can affect, the closest first.
+
+    Shared words count as in BM25. A test counts twice if it imports the file itself, or is in the folder of its tests.
+    """
+    counts = words_of_tests()
+    usual_length = sum(each.total() for each in counts.values()) / len(counts)
+    users = {word: sum(word in each for each in counts.values()) for word in words(f"{file.stem} {change}")}
+    rarity = {word: math.log(len(counts) / number) for word, number in users.items() if number}
+    folders = {name.replace("chaincode", "contract") for name in file.relative_to(ROOT).parent.parts} - {"tests"}
+
+    def closeness(test: Path) -> float:
+        damping = 0.3 + 0.9 * counts[test].total() / usual_length
+        shared = sum(weight * counts[test][word] / (counts[test][word] + damping) for word, weight in rarity.items())
+        return shared * (2 if file in used(test) or test.parent.name in folders else 1)
+
+    return sorted(affected_by(file), key=closeness, reverse=True)
+
+
+def selection(changes: Mapping[Path, str]) -> tuple[list[Path], list[Path]]:
+    """Return the files of tests to run, and the others that the changes can affect.
+
+    Args:
+        changes: For each changed file, the text of its changed functions or lines. The files take turns to choose.
+    """
+    chosen = [test for test in all_tests() if test in changes or reads_all_code(test)]
+    in_turns = chain.from_iterable(zip_longest(*(ranked(file, change) for file, change in changes.items())))
+    others, left_s = [], LIMIT_S
+    for test in dict.fromkeys(test for test in in_turns if test and test not in chosen):
+        if all_tests()[test] <= min(left_s, LIMIT_S / 3):
+            chosen.append(test)
+            left_s -= all_tests()[test]
+        else:
+            others.append(test)
+    return chosen, others
+
+
+def git(*arguments: str) -> str:
+    done = subprocess.run(["git", *arguments], cwd=ROOT, stdout=subprocess.PIPE, errors="replace", check=False)
     if done.returncode:
         sys.exit("Name a commit that git knows: make check-changed SINCE=HEAD")
-    return done.stdout.splitlines()
+    return done.stdout
+
+
+def changes_since(commit: str) -> dict[Path, str]:
+    """Return each changed file with its changed lines and those around them; a new file with all its text."""
+    changed = git("diff", "--name-only", commit).splitlines()
+    new = git("ls-files", "--others", "--exclude-standard").splitlines()
+    changes = {ROOT / name: git("diff", "--unified=8", commit, "--", name) for name in changed}
+    return changes | {ROOT / name: (ROOT / name).read_text(errors="replace") for name in new}
 
 
 def main(since: str) -> int:
-    (start,) = git("merge-base", since, "HEAD")
-    names = [*git("diff", "--name-only", start), *git("ls-files", "--others", "--exclude-standard")]
-    changed = {ROOT / name for name in names}
-    if not changed:
+    changes = changes_since(git("merge-base", since, "HEAD").strip())
+    if not changes:
         print(f"Nothing has changed since {since}.")
         return 0
-    tests = belonging(changed)
-    print(f"{len(changed)} files have changed since {since}: {len(tests)} files of tests belong to them.", flush=True)
-    options = ["@tests/side_by_side", "-p", "file_by_file", "-p", "without_processes"]
-    run = [sys.executable, "-m", "pytest", *options, *map(str, tests)]
+    tests, others = selection(changes)
+    print(f"Changed since {since}: {len(changes)} files. The {len(tests)} closest files of tests run.")
+    print(f"`make test-all` also runs the libraries' tests, and {len(others)} more that can be affected.", flush=True)
+    run = [sys.executable, "-m", "pytest", "@tests/side_by_side", "-p", "file_by_file", *map(str, tests)]
     return subprocess.run(run, cwd=ROOT, check=False).returncode
 
 

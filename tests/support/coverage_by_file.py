@@ -2,14 +2,24 @@
 
 from __future__ import annotations
 
+import gc
 import os
 
 import pytest
 from coverage import Coverage
 
+_VARIABLE = "COVERAGE_TEST_FILE"  # Processes that a test starts take their context from it; see pyproject.toml.
+
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     file = item.nodeid.partition("::")[0]
-    os.environ["COVERAGE_TEST_FILE"] = file  # for the processes that the test starts
-    Coverage.current().switch_context(file)
+    if file == os.environ.get(_VARIABLE):
+        return
+    os.environ[_VARIABLE] = file
+    # coverage.py holds a lock while it saves. A finaliser that ran meanwhile would be traced, and wait for that lock.
+    gc.disable()
+    try:
+        Coverage.current().switch_context(file)
+    finally:
+        gc.enable()

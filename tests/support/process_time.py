@@ -1,6 +1,6 @@
 """The processor time of this process and of all that it starts, including detached processes such as a network's.
 
-The system adds a child's time to its parent's only if the parent waits for it. So a separate process reads /proc ten
+The system adds a child's time to its parent's only if the parent waits for it. So a separate process reads /proc four
 times a second. It recognises a detached process by an environment variable that the process has inherited.
 """
 
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 _PROC = Path("/proc")
-_INTERVAL_S = 0.1
+_INTERVAL_S = 0.25
 _TOTAL = struct.Struct("d")
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import os
 
 import pytest
@@ -14,12 +13,6 @@ _VARIABLE = "COVERAGE_TEST_FILE"  # Processes that a test starts take their cont
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     file = item.nodeid.partition("::")[0]
-    if file == os.environ.get(_VARIABLE):
-        return
-    os.environ[_VARIABLE] = file
-    # coverage.py holds a lock while it saves. A finaliser that ran meanwhile would be traced, and wait for that lock.
-    gc.disable()
-    try:
+    if file != os.environ.get(_VARIABLE):
+        os.environ[_VARIABLE] = file
         Coverage.current().switch_context(file)
-    finally:
-        gc.enable()

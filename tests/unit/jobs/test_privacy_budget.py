@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import threading
 from pathlib import Path
 
 import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 from test_dp_participation import NOISY
+from test_masked_participation import MASKED
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.jobs.privacy_budget import Spending, SpentError, SpentFile
@@ -16,21 +18,65 @@ from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 
 ROUND = privacy_accountant.cost("8.198", 1, 5)
+WAYS_OF_SENDING = pytest.mark.parametrize("way", [{}, {"sending": "sealed"}, MASKED], ids=["plain", "sealed", "masked"])
 
 
-def network(folder: Path, worker: AggregationWorker, task: str = TASK, rounds: int = 1) -> Consortium:
+def network(folder: Path, worker: AggregationWorker, task: str = TASK, rounds: int = 1, **changes) -> Consortium:
     """Organisations on a new ledger, with the budgets and a task of its first day."""
     consortium = Consortium(folder, task, worker)
     for msp_id, ledger in consortium.ledgers.items():
         ledger.register(msp_id)
         ledger.declare("credit", 1, digest="ab" * 32, num_examples=1000)
         ledger.declare_budget("credit", "3", "0.00001")
-    consortium.create_task(**NOISY | {"rounds": rounds})
+    consortium.create_task(**NOISY | {"rounds": rounds} | changes)
     return consortium
 
 
 def spent(consortium: Consortium) -> set[tuple[int, ...]]:
     return {consortium.ledgers["Org1MSP"].budget(msp_id, "credit").spent for msp_id in ORGANISATIONS}
+
+
+def spent_file(consortium: Consortium) -> SpentFile:
+    return SpentFile(consortium.folder / "Org1MSP" / "spent.json", consortium.folder / "Org1MSP" / "private")
+
+
+def run_with(consortium: Consortium, on_step) -> None:
+    """Run the task, and pass the first organisation's steps to `on_step`."""
+    first = consortium.participant("Org1MSP", on_step=lambda step, *_: on_step(step))
+    consortium.run([first, *map(consortium.participant, ORGANISATIONS[1:])])
+
+
+@WAYS_OF_SENDING
+def test_a_ledger_that_is_restored_during_training_is_corrected_before_the_update_is_sent(tmp_path, worker, way):
+    consortium = network(tmp_path, worker, **way)
+
+    def lose_a_charge(step):
+        if step == "journaled":
+            spent_file(consortium).keep({"credit": ROUND})
+
+    run_with(consortium, lose_a_charge)
+
+    assert consortium.ledgers["Org1MSP"].budget("Org1MSP", "credit").spent == tuple(2 * cost for cost in ROUND)
+
+
+@WAYS_OF_SENDING
+def test_the_charge_is_in_the_local_file_before_others_can_read_the_update(tmp_path, worker, way):
+    consortium, recorded = network(tmp_path, worker, **way), {}
+
+    run_with(consortium, lambda step: recorded.setdefault(step, spent_file(consortium).read()))
+
+    assert recorded["published"] == {"credit": ROUND}
+
+
+def test_a_job_that_cannot_record_what_it_spends_fails_before_it_joins(tmp_path, worker):
+    consortium, stop = network(tmp_path, worker, start="joined"), threading.Event()
+    spent_file(consortium).path.with_suffix(".lock").mkdir(parents=True)
+
+    me = consortium.participant("Org1MSP", on_step=lambda *_: stop.set())
+    with me, pytest.raises(SpentError, match=r"spent\.json cannot be written"):
+        me.run(TASK, stop=stop)
+
+    assert consortium.steps == []
 
 
 def test_spent_budget_is_reported_to_a_restored_ledger_before_more_is_spent(

@@ -217,6 +217,24 @@ def test_withdrawn_approval_ends_a_running_job(desk, consortium):
     assert not ledger.status(consortium.task).submitted
 
 
+def test_withdrawn_approval_ends_a_job_that_is_waiting(desk, consortium):
+    consortium.create_task(k=3, start="joined", patience_s=300)
+    approvals, ledger = Approvals(desk), consortium.chain.client("Org1MSP")
+    approvals.approve(consortium.task, approvals_ask(desk, consortium.task).digest, "Anna", ON_PAPER)
+
+    def withdraw_after_joining(task):
+        if consortium.steps and approvals.current_approval(task):
+            approvals.withdraw(task, "Anna", ON_PAPER, "A patient has objected.")
+        return consortium.ledgers["Org1MSP"].status(task)
+
+    ledger.status = withdraw_after_joining
+    me = consortium.participant("Org1MSP", ledger=ledger)
+    me.profile = desk.profile
+    with pytest.raises(ApprovalMissing, match="A patient has objected"):
+        consortium.run([me], seconds=60)
+    assert [step for _, step, _ in consortium.steps] == ["joined"]
+
+
 def test_approved_counts_do_not_cover_a_model(ledger, part):
     data = json.dumps(SCHEMA | {"plan": {"question": "Who is sick?"}})
     training = replace(ledger.task("lungs"), data=data)

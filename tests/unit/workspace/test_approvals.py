@@ -199,6 +199,20 @@ def test_declining_or_withdrawing_cancels_every_earlier_approval(desk, ledger, p
     assert decided == ["refused", "approved", "taken back", "approved"]
 
 
+def test_approving_another_table_does_not_revive_a_withdrawn_approval(desk, ledger, part):
+    approvals, first_table = Approvals(desk), part.data.read_text()
+    approvals.approve("lungs", asked(desk, ledger, part).digest, "Anna", ON_PAPER)
+    approvals.withdraw("lungs", "Anna", ON_PAPER, "A patient has objected.")
+    part.data.write_text(first_table.removesuffix(ROWS[-1]))
+    approvals.approve("lungs", asked(desk, ledger, replace(part)).digest, "Anna", ON_PAPER)
+    assert ApprovalCheck(desk, replace(part)).require(ledger.task("lungs")) is not None
+
+    part.data.write_text(first_table)
+
+    with pytest.raises(ApprovalMissing, match="the table is not what Anna has approved"):
+        ApprovalCheck(desk, replace(part)).require(ledger.task("lungs"))
+
+
 def test_withdrawn_approval_ends_a_running_job(desk, consortium):
     """This holds for an SDK program too, and before it sends an update that it has just trained."""
     consortium.create_task(k=3)  # so that this organisation is selected

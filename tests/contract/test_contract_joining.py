@@ -116,6 +116,7 @@ def test_a_task_that_is_cancelled_before_its_start_ends_at_once_and_returns_the_
     scenario.call(ORG2, "rounds:Abort", TASK, 1)
     assert (scenario.head()["status"], scenario.balance(ORG1)) == ("cancelled", 100)
     scenario.refused("FL-TASK-ENDED", ORG3, "tasks:Join", TASK)
+    scenario.refused("FL-TASK-ENDED", ORG3, "tasks:Decline", TASK)
     assert scenario.read("tasks:Status", TASK)["absent"] == []
 
 

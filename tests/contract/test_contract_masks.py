@@ -98,6 +98,36 @@ def test_a_joining_weight_cannot_exceed_the_tasks_limit_or_the_declaration():
     declared.call(ORG1, "masks:Join", TASK, key_of(ORG1, weight=99))
 
 
+def test_a_trainer_that_has_revoked_its_declaration_cannot_join():
+    scenario = Scenario()
+    for organisation in THREE:
+        scenario.declare(organisation)
+    scenario.create(**masked(purpose="sepsis"))
+    scenario.call(ORG1, "declarations:Revoke", "sepsis", 1)
+    scenario.refused("FL-DECLARATION-UNKNOWN", ORG1, "masks:Join", TASK, key_of(ORG1))
+
+
+def test_a_masked_update_cannot_claim_another_weight_than_its_trainer_joined_with():
+    update = {"digest": H("update"), "size": 1000, "num_examples": 101}
+    Masked().refused("FL-JSON-FIELD", ORG1, "updates:Publish", TASK, 1, update)
+
+
+@pytest.mark.parametrize(
+    ("members", "why"),
+    [
+        ([SIX], "must list 2 groups"),
+        ([SIX[:3], SIX[2:5]], "each trainer in exactly one"),
+        ([SIX[:3], SIX[2:]], "each trainer in exactly one"),
+        ([SIX[:3], [*SIX[3:5], "Org7MSP"]], "each trainer in exactly one"),
+        ([SIX[:2], SIX[2:]], "each needs 3 members"),
+    ],
+    ids=["too few groups", "one missing", "one in both", "a stranger", "a pair"],
+)
+def test_listed_groups_hold_each_trainer_once_and_at_least_three(members, why):
+    spec = specification(**masked(SIX, id="listed", masking={"groups": 2, "v": 2, "members": members}))
+    assert why in Masked(SIX, 2, joining=0).refused("FL-TASK-MASKING", ORG1, "tasks:Create", spec).message
+
+
 def test_a_masked_update_is_published_in_one_step_and_the_round_goes_on_as_a_plain_one():
     scenario = Masked(rounds=1)
     assert scenario.told(ORG2)[0] == ("updates:Publish", "now")

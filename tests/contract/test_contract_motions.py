@@ -117,6 +117,12 @@ def test_an_infeasible_motion_rejects_the_deciding_vote_and_stays_open(scenario,
     assert [motion["request_id"] for motion in scenario.read("consortium:Motions")] == ["m"]
 
 
+def test_a_suspended_organisation_cannot_be_suspended_again(scenario):
+    scenario.carry("suspend", ORG3)
+    scenario.call(ORG1, "consortium:Vote", order("suspend", ORG3, "again"))
+    scenario.refused("FL-MOTION-VOID", ORG2, "consortium:Vote", order("suspend", ORG3, "again"))
+
+
 def test_a_kind_that_is_not_known_and_a_subject_of_another_form_are_refused(scenario):
     for wrong in (order("dissolve", ORG2), order("cancel", ORG2), order("add", "a/b"), order("add", ORG2, "M")):
         scenario.refused("FL-ARGUMENT-INVALID", ORG1, "consortium:Vote", wrong)

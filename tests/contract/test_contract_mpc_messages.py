@@ -1,7 +1,7 @@
 """Message exchanges of a linked analysis: no party continues while one is missing or their digests differ."""
 
 import pytest
-from contract_scenario import ORG1, TASK, Scenario, specification
+from contract_scenario import ORG1, ORG5, TASK, Scenario, specification
 from crossing_scenario import FOUR, Crossed, crossing, joins, messages, seats
 
 from fl_chaincode.canonical import H
@@ -45,6 +45,12 @@ def test_a_party_posts_the_digests_of_its_messages_once():
 def test_a_message_name_that_does_not_belong_to_its_author_is_rejected(name):
     scenario = Crossed()
     scenario.refused("FL-ARGUMENT-INVALID", seats()[1], "exchanges:Post", TASK, 1, 1, messages(**{name: "a"}))
+
+
+def test_an_organisation_that_is_no_party_cannot_post():
+    scenario = Crossed()
+    scenario.call(ORG5, "participants:Register", {"name": ORG5})
+    scenario.refused("FL-ROUND-UNSELECTED", ORG5, "exchanges:Post", TASK, 1, 1, messages())
 
 
 def test_a_digest_without_a_size_and_a_number_beyond_999_are_refused():

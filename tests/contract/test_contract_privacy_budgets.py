@@ -103,6 +103,18 @@ def test_two_tasks_can_spend_a_budget_before_either_has_ended_and_both_end():
     assert (scenario.head()["status"], scenario.head()["stopped"]) == ("finished", "privacy")
 
 
+def test_a_selected_trainer_cannot_spend_more_than_its_privacy_budget():
+    scenario = Private()
+    scenario.budget(ORG1, "1")  # It is selected already, and one round costs 1.11.
+    error = scenario.refused("FL-PRIVACY-BUDGET", ORG1, "updates:Submit", TASK, 1, "0" * 64)
+    assert error.message == "Org1MSP has spent 0.00 of 1 for credit, and one more round does not fit"
+
+    scenario.budget(ORG1, "1.2")
+    scenario.submit(ORG1, 1)
+    scenario.refused("FL-PRIVACY-BUDGET", ORG1, "privacy:PayAgain", TASK, 1)
+    assert scenario.used() == ONCE
+
+
 def test_changing_a_privacy_budget_keeps_the_amount_spent():
     scenario = Private()
     for number in (1, 2):

@@ -55,6 +55,13 @@ def test_a_study_opens_again_when_three_organisations_have_new_patients():
     }  # fmt: skip
 
 
+def test_only_an_analysis_can_be_repeated():
+    scenario = Living()
+    scenario.create(id="training")
+    spec = specification(**masked(id="second", model=model(3), series="training", **STUDY))
+    assert scenario.refused("FL-TASK-SERIES", ORG1, "tasks:Create", spec).message == "task training is no study"
+
+
 def test_a_new_organisation_may_join_but_does_not_count_as_having_new_patients():
     scenario = Living()
     scenario.again("second", FOUR)

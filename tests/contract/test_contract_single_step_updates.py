@@ -64,6 +64,12 @@ def test_the_same_update_can_be_sent_again_and_no_other(other):
     scenario.refused("FL-CONFLICT", ORG1, "updates:Publish", TASK, 1, claim(scenario, ORG1, **other))
 
 
+def test_only_a_selected_trainer_can_publish_an_update():
+    scenario = sealed(k=2)
+    (left_out,) = set(scenario.organisations) - set(scenario.round(1)["selected"])
+    scenario.refused("FL-ROUND-UNSELECTED", left_out, "updates:Publish", TASK, 1, claim(scenario, left_out))
+
+
 def test_no_update_is_accepted_after_the_round_is_sealed():
     scenario = sealed()
     for who in ORG1, ORG2:

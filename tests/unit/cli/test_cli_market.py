@@ -32,6 +32,12 @@ def test_repeated_transfer_with_the_same_request_id_pays_once(call, rich):
     assert (other.exit_code, other.stderr.split(":")[0]) == (1, "error FL-CONFLICT")
 
 
+def test_an_organisation_without_tokens_cannot_pay(call, rich):
+    refused = call("tokens", "transfer", "Org1MSP", 5, organisation=2)
+    assert refused.stderr.startswith("error FL-TOKEN-FUNDS: Org2MSP has no tokens, and 5 are needed")
+    assert rich["Org1MSP"].balance("Org1MSP") == 100
+
+
 def test_an_allowance_is_approved_shown_and_spent(call, rich):
     approved = call("tokens", "approve", "Org2MSP", 50, "--expected", 0, "--request-id", "a1")
     assert approved.stdout == f"{TWO} may spend 50 tokens (request a1).\n"

@@ -74,6 +74,11 @@ class KilledError(BaseException):
     """Simulates a process that is killed."""
 
 
+def leaving_once_joined(step: str) -> None:
+    if step == "joined":
+        raise KilledError
+
+
 def test_party_killed_after_each_exchange_resumes_and_reaches_the_same_result(
     worker: AggregationWorker, tmp_path: Path
 ) -> None:
@@ -250,17 +255,70 @@ def end_when(ledger: FLLedger, ready: Callable[[], bool]) -> None:
     ledger.cancel_task = cancel_then  # type: ignore[method-assign, assignment]
 
 
-def test_another_table_after_a_restart_is_refused(worker: AggregationWorker, tmp_path: Path) -> None:
+def test_a_party_with_more_records_than_the_task_allows_does_not_join(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
     four = Four(tmp_path, worker)
+    with (tmp_path / "Insurer.csv").open("a") as file:  # It has 1,072 records.
+        file.writelines(f"{9000 + row},New{row},01.01.1990,30,yes\n" for row in range(29))
+    four.finish(four.start("Org2MSP", on_step=lambda _: four.stop.set()))
 
-    def leaving(step: str) -> None:
-        if step == "joined":
+    assert "the table has 1,101 records, but the task allows Org2MSP at most 1,100" in str(four.ended["Org2MSP"])
+    assert four.steps["Org2MSP"] == []
+
+
+def adding_a_message(four: Four, who: str, *, is_killed: bool) -> None:
+    """Make one member post a message that the protocol does not have."""
+    ledger = four.ledgers[who]
+    post = ledger.post_exchange
+
+    def posting(task: str, number: int, exchange: int, digests: dict[str, str], sizes: dict[str, int]) -> object:
+        name = f"stray.{linked_role.party_order(ledger.status(task).round).index(who)}"
+        posted = post(task, number, exchange, digests | {name: "0" * 64}, sizes | {name: 8})
+        if is_killed:
             raise KilledError
+        return posted
 
-    (first,) = four.start("Org2MSP", on_step=leaving)
+    ledger.post_exchange = posting  # type: ignore[method-assign, assignment]
+
+
+def test_no_party_continues_after_a_message_that_the_protocol_does_not_have(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
+    four = Four(tmp_path, worker)
+    adding_a_message(four, "Org2MSP", is_killed=False)
+    with pytest.raises(FabricFLError, match="messages differed"):
+        four.run()
+
+    notices = "".join(text for texts in four.told.values() for text in texts)
+    assert "does not belong in exchange 1: the fault is with Insurer" in notices
+    assert four.ledgers["Org1MSP"].exchange(TASK, 1, 2).records == ()
+
+
+def test_party_that_computes_other_messages_after_a_restart_does_not_send_them(
+    worker: AggregationWorker, tmp_path: Path
+) -> None:
+    four = Four(tmp_path, worker)
+    adding_a_message(four, "Org2MSP", is_killed=True)
+    for msp_id in NAMES:
+        (party,) = four.start(msp_id, on_step=leaving_once_joined)
+        party.join(timeout=100)
+    (party,) = four.start("Org2MSP")
+    party.join(timeout=100)
+    four.finish(four.start("Org2MSP"))
+
+    assert "Org2MSP has already sent different messages in exchange 1" in str(four.ended["Org2MSP"])
+
+
+@pytest.mark.parametrize("change", [("yes", "no"), ("ller5,", "llner5,")], ids=["a value", "a name"])
+def test_another_table_after_a_restart_is_refused(
+    worker: AggregationWorker, tmp_path: Path, change: tuple[str, str]
+) -> None:
+    four = Four(tmp_path, worker)
+    (first,) = four.start("Org2MSP", on_step=leaving_once_joined)
     first.join(timeout=100)
     file = tmp_path / "Insurer.csv"
-    file.write_text(file.read_text().replace("yes", "no", 1))
+    file.write_text(file.read_text().replace(*change, 1))
     others = four.start("Org1MSP", "Org3MSP", "Org4MSP")
     (again,) = four.start("Org2MSP")
     again.join(timeout=100)

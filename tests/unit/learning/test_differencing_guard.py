@@ -8,6 +8,7 @@ import pandas as pd
 import pytest
 from ownstudies import Organisation
 from soaking import times
+from specifications import specification
 
 from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning import DataError
@@ -176,6 +177,20 @@ def test_erased_patient_is_deleted_and_still_counts_in_the_difference(tmp_path):
     assert len(studies.copy()) == 59
     # the difference of both studies has him, and nine others with him
     assert len(hospital.send(table.drop(index=7), hospital.task("heart-2"))) == 50
+
+
+def test_data_forget_erases_a_patient_only_when_the_analysis_has_ended(call, clients, tmp_path):
+    hospital, ledger = Organisation(tmp_path / "org1" / "private", NAMED), clients["Org1MSP"]
+    ledger.create_task(specification(id="heart", start="joined"))
+    hospital.send(people(60), hospital.task("heart"))
+
+    assert call("data", "forget", "P7").stderr.startswith("error FL-DATA-RUNNING: heart is running")
+    assert len(DifferencingGuard(hospital.private).copy()) == 60
+
+    ledger.cancel_task("heart")
+    ledger.abort("heart", 1)
+    assert call("data", "forget", "P7").stdout == "P7: deleted from what is kept of heart.\n"
+    assert len(DifferencingGuard(hospital.private).copy()) == 59
 
 
 def test_nothing_is_stored_before_the_first_sum(hospital, tmp_path):

@@ -3,6 +3,7 @@
 import numpy as np
 import pandas as pd
 import pytest
+from hospitals import Hospitals, at_each
 from ownstudies import Organisation
 
 from fabric_fl.learning import DataError
@@ -55,6 +56,18 @@ def test_rule_against_unique_patients_rejects_such_an_analysis(tmp_path):
         hospital.send(people(), hospital.task("risk", "logistic", columns=["age", *MARKS]))
     assert refused.value.code == "FL-DATA-ALONE"
     assert len(hospital.send(people(), hospital.task("age", "logistic", columns=["age"]))) == 60
+
+
+def test_a_job_joins_only_if_its_organisation_allows_so_many_unique_patients(tmp_path, worker):
+    hospitals, tables = Hospitals(tmp_path, worker), at_each(30, 1, "stay", "age")
+    tables["Org2MSP"]["sex"] = ["f"] + ["m"] * 29
+    hospitals.submit(hospitals.count(hospitals.send("stay", None, tables, kind="linear")))
+
+    hospitals.rules = OwnRules(alone=0)
+    with pytest.raises(DataError, match=r"1 of your patients is unique .* allows nobody"):
+        hospitals.join("stay")
+    hospitals.rules = OwnRules(alone=1)
+    hospitals.join("stay")
 
 
 def test_small_minimum_count_is_a_warning_or_an_error_by_the_own_rule(tmp_path):

@@ -90,6 +90,8 @@ def test_approval_signature_is_valid_for_one_request_and_only_once(pages, desk):
     assert anna.send(PAGE, **sent, passkey=answer).status == 303
     assert anna.send(f"{PAGE}/take-back", why="A patient has objected.").status == 303
     assert anna.send(PAGE, **sent, passkey=answer).status == 422
+    # The passkey's counter has stopped that. A new signature passes the counter, but is for the same nonce.
+    assert "this signature was used before" in anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).text
     ask(desk, table="d" * 64)
     assert "has changed since you read it" in anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).text
     assert Approvals(desk).current_approval("heart") is None
@@ -117,6 +119,18 @@ def test_approver_must_give_a_reason_to_decline_and_may_approve_later(pages, des
     assert "You can still approve it." in text
     assert anna.send(PAGE, **sent, passkey=anna.device.sign(challenge)).status == 303
     assert Approvals(desk).current_approval("heart").who == "Anna"
+
+
+def test_approving_needs_a_request_and_withdrawing_needs_an_approval_and_a_reason(pages, desk):
+    owner = Visitor(pages, pages.log_in().token)
+    assert "nobody has asked for an approval of heart" in owner.send(PAGE, digest="a" * 64).text
+    asked = ask(desk)
+    assert "nothing is approved for heart" in owner.send(f"{PAGE}/take-back", why="A patient has objected.").text
+    assert Approvals(desk).decisions("heart") == []
+
+    assert owner.send(PAGE, digest=asked.digest).status == 303
+    assert "a reason is missing" in owner.send(f"{PAGE}/take-back", why=" ").text
+    assert Approvals(desk).current_approval("heart").asked == asked
 
 
 def test_a_data_manager_reads_the_page_and_does_not_decide(pages, desk):

@@ -141,7 +141,9 @@ def test_making_approvals_optional_takes_a_second_person(owner, tmp_path):
 
     anna.send("/people/approval/end")
     assert is_approval_required(tmp_path)
-    assert anna.send("/people/approval/end", confirm="yes").status == 422
+    late = anna.send("/people/approval/end", confirm="yes")
+    assert late.status == 422
+    assert "no administrator has proposed" in late.text
 
     owner.send("/people/approval")
     assert is_approval_required(tmp_path)

@@ -73,6 +73,16 @@ def test_a_file_that_is_changed_at_random_gets_a_verdict(files, tmp_path, pytest
     assert words.keys() == {"holds", "DOES NOT HOLD"}
 
 
+@pytest.mark.parametrize("value", [[], [1], "", 1, None], ids=repr)
+def test_a_signed_record_gets_a_verdict_whatever_one_of_its_fields_is(files, tmp_path, value):
+    parts = Parts.read(files[".npz"])
+    answer = parts.answer
+
+    for field in answer["model"]:
+        parts.sign(answer | {"model": answer["model"] | {field: value}})
+        assert first_word(parts.write(tmp_path / "model.npz")) in ("holds", "DOES NOT HOLD")
+
+
 @pytest.mark.soak
 @pytest.mark.parametrize("name", COSTLY)
 def test_a_file_at_the_limits_takes_at_most_5_seconds_and_500_mb(files, tmp_path, record_property, name):
@@ -97,7 +107,7 @@ def test_a_file_at_the_limits_takes_at_most_5_seconds_and_500_mb(files, tmp_path
     [
         (lambda p: p.sign(members=members_with_chains(251, 1)), "251 members, and may have at most 250"),
         (lambda p: p.sign(members=members_with_chains(1, 11)), "11 certificates of one member"),
-        (lambda p: p.sign(members=members_with_chains(167, 3)), "501 certificates"),
+        (lambda p: p.sign(members=members_with_chains(84, 3)), "252 certificates"),
         (lambda p: p.proof["receipt"].update(endorsements=[["", ""]] * 251), "251 signatures"),
         (lambda p: p.sign(p.answer | {"more": "x" * 500_000}), "bytes in the peers' response"),
         (lambda p: p.proof["receipt"].update(proposal="AAAA" * 700_000), "bytes, and may have at most 2,000,000"),

@@ -84,14 +84,14 @@ class Parts:
         proof: Its proof, parsed.
         header: The arrays' entries in a safetensors file; None for an archive.
         content: The bytes after that header, or the archive's members by name.
-        beside: Further texts for a `.proof.json` file; with them, the proof goes there.
+        is_proof_beside: Whether the proof goes into a `.proof.json` file even if the model's file has room.
     """
 
     label: Any
     proof: Any
     header: Any
     content: Any
-    beside: dict[str, str] | None = None
+    is_proof_beside: bool = False
 
     @classmethod
     def read(cls, path: Path) -> Self:
@@ -109,9 +109,8 @@ class Parts:
         """Write the file, with its header or its archive's label as `change` returns it."""
         label = self.label | {PROOF: _compact(self.proof)}
         proof_beside(path).unlink(missing_ok=True)
-        if self.beside:  # Escapes hide the proof's values from the count of this file's values.
-            hidden = _compact(label.pop(PROOF)).translate({ord(sign): f"\\u{ord(sign):04x}" for sign in ",[{"})
-            proof_beside(path).write_text(f'{{"{PROOF}":{hidden},{_compact(self.beside)[1:]}')
+        if self.is_proof_beside:
+            proof_beside(path).write_text(_compact({PROOF: label.pop(PROOF)}))
         if self.header is not None:
             text = _compact(change(self.header | {"__metadata__": label})).encode()
             path.write_bytes(len(text).to_bytes(8, "little") + text + self.content)
@@ -274,7 +273,7 @@ def _long_chains(parts: Parts, share: float) -> None:
 def _members_sign_a_long_record(parts: Parts, share: float) -> None:
     answer = parts.answer
     answer["model"]["included"] = ["a"] * int(share * (MAX_RESPONSE_BYTES - 5000) / 4)
-    parts.sign(answer, members_with_chains(int(share * MAX_MEMBERS), 2))
+    parts.sign(answer, members_with_chains(int(share * MAX_MEMBERS), 1))
 
 
 def _committed_arrays(parts: Parts, share: float) -> None:
@@ -315,16 +314,16 @@ def _lists_in_the_proof(parts: Parts, share: float) -> None:
 
 
 def _unprintable_names(parts: Parts, share: float) -> None:
-    parts.commit({"a": np.zeros(1, "f4")}, ["\x7f" * int(share * (MAX_HEADER_BYTES - 100_000) / 6)])
+    parts.commit({"a": np.zeros(1, "f4")}, ["\u2028" * int(share * (MAX_HEADER_BYTES - 100_000) / 6)])
 
 
 def _all_at_once(parts: Parts, share: float) -> None:
-    """The header, the file beside it and the proof in that each have their own limits."""
+    """The header and the file beside it each have their own limits."""
     _committed_arrays(parts, share)
     _long_chains(parts, share)
-    parts.proof["more"] = {f"{at:x}": 0 for at in range(int(share * (MAX_JSON_VALUES - 2.1 * MAX_ARRAYS)))}
+    parts.proof["more"] = {f"{at:x}": 0 for at in range(int(share * (MAX_JSON_VALUES - 2.2 * MAX_ARRAYS)))}
     parts.label |= {f"{at}": "" for at in range(int(share * (MAX_JSON_VALUES - 7.1 * MAX_ARRAYS)))}
-    parts.beside = {f"{at:x}": "" for at in range(int(share * (MAX_JSON_VALUES - 100)))}
+    parts.is_proof_beside = True
 
 
 COSTLY: dict[str, tuple[str, Callable[[Parts, float], None]]] = {

@@ -218,8 +218,8 @@ def _header_with(file: IO[bytes], metadata: Mapping[str, str]) -> dict[str, Any]
 
 
 def _count_values(text: str) -> int:
-    """Return an upper bound of the values in JSON, without parsing it."""
-    return sum(map(text.count, ",[{"))
+    """Return an upper bound of the values in JSON, and in the JSON that its texts hold, without parsing it."""
+    return sum(map(text.count, (",", "[", "{", "\\u00")))
 
 
 def _header_text(file: IO[bytes], limit: int) -> str:

@@ -18,6 +18,8 @@ def test_second():
     name = pathlib.Path(__file__).stem
     with open("build/ran", "a") as ran:
         print(name, file=ran)
+    if name == os.environ.get("EDIT"):
+        pathlib.Path("notes.txt").write_text("edited")
     if name == os.environ.get("INTERRUPT"):
         raise KeyboardInterrupt
     if name == os.environ.get("SKIP"):
@@ -28,6 +30,7 @@ MAKE = """#!/bin/sh
 case "$*" in *python\\ *) exit;; esac
 shift
 echo "$*" >>build/ran
+[ "$*" != "$EDIT" ] || echo edited >notes.txt
 [ "$*" != "$INTERRUPT" ] || kill -INT 0
 case "|$FAIL|" in *"|$*|"*) echo "FAILED a test of $*"; echo "further output"; exit 2;; esac
 """
@@ -89,6 +92,23 @@ def test_pytest_leaves_out_nothing_in_ci_for_another_command_or_after_an_edit(ch
     assert run_pytest(checkout, "--verbose") == (0, "abc")
     (checkout / "notes.txt").write_text("edited")
     assert run_pytest(checkout) == (0, "abc")
+
+
+def test_what_has_passed_after_an_edit_does_not_count_once_the_edit_is_undone(checkout):
+    run_pytest(checkout, EDIT="test_a", FAIL="test_c")
+    (checkout / "notes.txt").write_text("")
+    assert run_pytest(checkout) == (0, "abc")
+
+    _, everything = run_ci(checkout, EDIT="test", FAIL="docs")
+    (checkout / "notes.txt").write_text("")
+    assert run_ci(checkout)[1] == everything
+
+
+@pytest.mark.parametrize("variables", [{"TEST_OPTIONS": "-k codec"}, {"FABRIC_BIN": "elsewhere"}], ids=str)
+def test_ci_starts_afresh_if_a_variable_chooses_other_tests(checkout, variables):
+    _, everything = run_ci(checkout, FAIL="docs", **variables)
+
+    assert run_ci(checkout)[1] == everything
 
 
 def test_every_kind_of_change_gives_the_checkout_another_id(checkout):

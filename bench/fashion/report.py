@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.fashion import summary
-from bench.fashion.runs import PYTORCH_ROUNDS
+from bench.fashion.runs import CONVERGENCE, PYTORCH_ROUNDS
 from bench.fashion.summary import Saved
 from bench.results import ROOT, WHOLE_JOBS, replace_block, write_costs
 
@@ -41,11 +41,10 @@ The simulations measure each model on those of all ten; in fabric-fl, the seven 
 Accuracy is that on the 10,000 test images. A run is timed from the start of its program to its last model, with the
 peak memory of all its processes. Rows with a range ran three times, in turns, and show medians."""
 _ALGORITHMS = """\
-### Algorithms for uneven organisations
-
-Ten organisations train a small convolutional network on Fashion-MNIST with plain SGD, for one epoch in each round, in
-one run for each [algorithm](../docs/models.md#uneven-organisations). The figures are the mean accuracy on the test
-images in the last five rounds. With all images in one place, the best five epochs in a row reach {:.1%}."""
+With version {}, ten organisations trained a small convolutional network on Fashion-MNIST with plain SGD, for one epoch
+in each round, in [one run for each algorithm](../bench/README.md#algorithms-for-uneven-organisations). The figures are
+the mean accuracy on the test images in the last five rounds. With all images in one place, the best five epochs in a
+row reach {:.1%}."""
 
 
 def read(file: Path) -> Saved:
@@ -61,7 +60,7 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
-    readme, measured, models, bench = [], [], [], []
+    readme, measured, models = [], [], []
     if headline := summary.headline(saved):
         readme = [_HEADLINE, f"{headline} {_WORKERS}"]
     if runs := summary.compared(saved):
@@ -69,10 +68,11 @@ def blocks(saved: Saved) -> dict[str, str]:
         measured = [_JOB, jobs, summary.comparison(saved), f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip()]
         measured += [summary.fabric_beside_devnet(saved), summary.over_seeds(saved)]
     if summary.has_convergence(saved):
-        picture = f"![Accuracy by round of each algorithm](../docs/pictures/{_CONVERGENCE})"
-        bench += [_ALGORITHMS.format(summary.pooled_accuracy(saved)), picture, summary.convergence(saved)]
-        models = [summary.best_settings(saved)]
-    pages = {"README.md": readme, "docs/measured.md": measured, "docs/models.md": models, "bench/README.md": bench}
+        picture = f"![Accuracy by round of each algorithm](pictures/{_CONVERGENCE})"
+        versions = sorted({saved[run.key]["version"] for run in CONVERGENCE if run.key in saved})
+        method = _ALGORITHMS.format(" or ".join(versions), summary.pooled_accuracy(saved))
+        models = [summary.best_settings(saved), method, picture, summary.convergence(saved)]
+    pages = {"README.md": readme, "docs/measured.md": measured, "docs/models.md": models}
     return {path: "\n\n".join(filter(None, parts)) for path, parts in pages.items()}
 
 

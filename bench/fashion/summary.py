@@ -180,8 +180,7 @@ def best_settings(saved: Saved) -> str:
     advice = (
         f"If your organisations have uneven shares of all classes, start with {run.label}: "
         + " and ".join(fields).replace('"', "")
-        + ". It was the best algorithm in one run each [on Fashion-MNIST](../bench/README.md#algorithms-for-uneven-"
-        f"organisations), {100 * (best - worst):.1f} points ahead of the worst."
+        + f". It was the best algorithm in the runs below, {100 * (best - worst):.1f} points ahead of the worst."
     )
     if len(others := _ranking(saved, "two-classes")) > 1:
         advice += f" With two classes each, {others[0][0].label} was the best and {others[-1][0].label} the worst."

@@ -58,7 +58,7 @@ def test_a_part_that_is_measured_again_leaves_the_others_as_they_were(tmp_path, 
     saved = json.loads(results.FILE.read_text())["second"]
     assert saved["cores"] >= 1
     assert saved["sha256_gb_per_s"] > 0
-    assert {"commit", "changed_since"} <= saved.keys()
+    assert {"version", "commit", "changed_since"} <= saved.keys()
 
 
 def test_the_manual_shows_the_cost_of_rounds_of_one_commit():
@@ -109,7 +109,7 @@ def test_the_table_of_ten_organisations_divides_their_medians_by_flowers(tmp_pat
     monkeypatch.setattr(large_model, "_ends", lambda own, *_, bits=32, **__: ends(own, 2 * bits, 2 * bits + 1))
     monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
     measured = large_model.ten_members()
-    part = {"cores": 2, "load": 1, "results": [result.to_json() for result in measured]}
+    part = {"version": "1.0.0", "cores": 2, "load": 1, "results": [result.to_json() for result in measured]}
     results.FILE.write_text(json.dumps({"ten on slow lines": part}))
 
     assert results.large_model_tables()["ten"].splitlines()[2:5] == [

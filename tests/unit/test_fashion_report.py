@@ -45,7 +45,7 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
         measured = {"seconds": seconds.get(run.name, [70]), "processor_seconds": [99], "megabytes": [1200]}
         measured |= {"start_seconds": starts.get(run.name, [1]), "processes": [2], "commit": run.name == "masked"}
         rounds = 11 if run.key == "scaffold/two-classes/0" else 10
-        report.save(file, run.key, measured | {"accuracy": accuracy, "settings": {"rounds": rounds}})
+        report.save(file, run.key, measured | {"accuracy": accuracy, "settings": {"rounds": rounds}, "version": "1.2"})
 
     printed, pages = report.write(file), report.blocks(report.read(file))
 
@@ -60,8 +60,9 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     assert "| Keras: Flower's simulation | 80.0% | 80 s | 99 s | 1.2 GB |" in pages["docs/measured.md"]
     assert "built-in training | 80.0% | 60 s (55 to 90) | 99 s | 1.2 GB |" in pages["docs/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
-    assert "five epochs in a row reach 90.0%" in pages["bench/README.md"]
-    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["bench/README.md"]
+    assert "With version 1.2, ten organisations" in pages["docs/models.md"]
+    assert "row reach 90.0%" in pages["docs/models.md"]
+    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/models.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
     assert "With two classes each, FedAdam was the best" in pages["docs/models.md"]
     assert [path.name for path in tmp_path.glob("*.png")] == ["convergence.png"]
@@ -71,14 +72,14 @@ def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diver
     saved, last = {}, {"scaffold": [0.9] * 6, "fedprox": [0.85] * 10}
     for run in (run for run in CONVERGENCE if run.split == "dirichlet"):
         assert not any(report.blocks(saved).values())
-        saved[run.key] = {"accuracy": last.get(run.name, [0.8] * 10), "settings": {"rounds": 10}}
+        saved[run.key] = {"accuracy": last.get(run.name, [0.8] * 10), "settings": {"rounds": 10}, "version": "1.2"}
 
     pages = report.blocks(saved)
 
     assert "start with FedProx" in pages["docs/models.md"]
     assert "batch_size: 64" in pages["docs/models.md"]
-    assert pages["docs/models.md"].endswith("5.0 points ahead of the worst.")
-    assert "two classes" not in pages["bench/README.md"]
+    assert "5.0 points ahead of the worst.\n" in pages["docs/models.md"]
+    assert "two classes" not in pages["docs/models.md"]
 
 
 @pytest.mark.parametrize("name", ["flower", "flower-pytorch"])

@@ -48,6 +48,7 @@ _ARCHIVES = (NPZ, ".flmodel", ".keras")
 _COMMENT_LIMIT = 65_535
 _IN_FLMODEL = "model.safetensors"
 _ADAPTER = "adapter_model.safetensors"
+_ADAPTER_CONFIG = "adapter_config.json"
 _IN_FOLDER = (_ADAPTER, "model.safetensors")  # as `save_pretrained` of PEFT and Transformers writes
 _WEIGHTS = re.compile(r"(?!training_args\.bin$).*\.(safetensors|bin|h5|msgpack)(\.index\.json)?", re.IGNORECASE)
 
@@ -149,6 +150,8 @@ def _beside(path: Path, metadata: Mapping[str, Any]) -> tuple[str, ...]:
     names = tuple(sorted(each.name for each in path.parent.iterdir() if each != path))
     if rivals := list(filter(_WEIGHTS.fullmatch, names)):
         raise ReceiptError(f"it also has {rivals[0]}, which a library may load instead of {path.name}")
+    if path.name == _ADAPTER and _ADAPTER_CONFIG not in names:
+        raise ReceiptError(f"it lacks {_ADAPTER_CONFIG}, without which no library loads {_ADAPTER}")
     if metadata.get("format", "pt") != "pt":  # Transformers 4 would rename and transpose the arrays.
         raise ReceiptError(f"its {path.name} says that it is not for PyTorch")
     return names

@@ -23,10 +23,14 @@ from fabric_protos.peer import proposal_pb2
 from model_changes import Saved
 from safetensors import safe_open
 from safetensors.numpy import load_file, save_file
+from specifications import specification
+from studies import schema
 
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.cli import main
+from fabric_fl.data import DataSpec
+from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.exports.model_file import ModelFile
 from fabric_fl.exports.proof import Proof
 from fabric_fl.exports.verification import verify_model
@@ -209,6 +213,20 @@ def test_the_members_warnings_travel_without_the_earlier_task_or_the_reason(netw
     assert not re.search(b"earlier|Swapped", file.read_bytes() + receipt_of(file).proposal + receipt_of(file).response)
 
 
+def test_a_result_that_a_correction_has_replaced_gets_a_warning_without_its_name(network, tmp_path):
+    me, file = network["North"], tmp_path / "model.safetensors"
+    me.create_task("mistaken", fl.weights_of(MODEL), rounds=1)
+    assert "do not use" not in warnings_of(me.save(me.latest("mistaken"), file))[0]
+
+    columns = schema("{columns: [{name: sex, kind: yes-no}, {name: relapse, kind: yes-no}], target: relapse}")
+    terms = DataSpec(columns, plan=Plan("What is associated with relapse?", replaces="mistaken"))
+    me.ledger.create_task(specification(id="second-attempt", data=terms.to_text()))
+
+    me.save(me.latest("mistaken"), file)
+    assert warnings_of(file)[0] == "do not use this result: the task's creator has replaced it with a correction."
+    assert b"second-attempt" not in file.read_bytes() + receipt_of(file).response
+
+
 def test_an_earlier_contract_gives_a_proof_that_says_what_was_not_checked(results, tmp_path, monkeypatch):
     with monkeypatch.context() as patched:
         patched.setattr(receipts, "_QUERY", "models:Unknown")
@@ -255,6 +273,12 @@ def test_a_folder_with_further_weights_fails(saved, rival):
     (folder / rival).touch()
 
     assert f"it also has {rival}" in failure(folder)
+
+
+def test_a_folder_whose_model_is_named_as_an_adapter_fails(saved):
+    rewritten(saved, {f"base_model.model.{name}": array for name, array in load_file(saved).items()})
+
+    assert "it lacks adapter_config.json" in failure(saved.rename(saved.with_stem("adapter_model")).parent)
 
 
 def test_one_changed_bit_fails(saved):

@@ -104,7 +104,7 @@ class Members:
         withdrawn = {each for each in self.status if not self.living(each)}
         if who not in withdrawn:
             require(self.active(who) and who in self.members)
-        elif not (kind == "dismiss" and motion["carried"]):
+        elif not (kind in ("admit", "dismiss") and motion["carried"]):
             own, successor = kind in ("remove", "dismiss") and subject == who, kind in ("add", "admit")
             require(who in self.members and (own or (successor and len(self.members) == 2)))
         leaving = withdrawn if kind == "remove" and subject in withdrawn else set()

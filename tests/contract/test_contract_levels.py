@@ -349,6 +349,17 @@ def test_the_last_member_decides_nothing_alone_but_can_get_a_successor_for_a_wit
     assert members_of(scenario) == [ORG1, ORG4]
 
 
+def test_the_last_members_successor_gets_the_signatures_of_a_majority_of_the_channel():
+    scenario = withdrawn(4, ORG2, ORG3, ORG4)
+    scenario.call(ORG1, "consortium:Vote", motion("remove", ORG2))
+    admission = motion("admit", ORG5, "new") | {"signature": "s"}
+    for who in (ORG1, ORG4):
+        scenario.refused("FL-PARTICIPANT-INACTIVE", ORG2, "consortium:Vote", admission)
+        scenario.call(who, "consortium:Vote", admission)
+    signed = scenario.call(ORG2, "consortium:Vote", admission)
+    assert (signed["votes"], sorted(signed["signatures"])) == ([ORG1, ORG4], [ORG1, ORG2, ORG4])
+
+
 def test_a_removed_member_signs_a_dismissal_once_it_is_carried_but_only_ten_times():
     scenario = withdrawn(4, ORG3, ORG4)
     scenario.call(ORG1, "consortium:Vote", motion("remove", ORG3, "out"))

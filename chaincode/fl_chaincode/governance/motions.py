@@ -94,8 +94,8 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     Signatures are still accepted afterwards, because the channel may require more of them than there were votes. A
     repeated vote counts the votes again, because they may have become a majority of a smaller consortium.
 
-    A withdrawn member may only vote for its own removal or dismissal, sign a dismissal that is carried, and vote for a
-    new member if the consortium is too small to remove it.
+    A withdrawn member may only vote for its own removal or dismissal, sign an admission or a dismissal that is
+    carried, and vote for a new member if the consortium is too small to remove it.
     """
     members, stored = access.consortium(state), state.get(Motion, order.request_id)
     if not access.has_withdrawn(state, caller.msp_id):
@@ -127,7 +127,7 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
 
 def _is_open_to_withdrawn(members: Consortium, voter: str, order: MotionOrder, stored: Motion | None) -> bool:
     """Return whether a withdrawn organisation may cast a vote. It may cast those without which the others are stuck."""
-    if stored is not None and stored.carried and stored.kind == DISMISS:
+    if stored is not None and stored.carried and stored.kind in (ADMIT, DISMISS):
         return True  # The channel counts its administrator until it is dismissed, so its signature may be needed.
     is_own_exit = order.kind in (REMOVE, DISMISS) and order.subject == voter
     is_for_successor = order.kind in (ADD, ADMIT) and len(members.organisations) <= MIN_MEMBERS

@@ -123,6 +123,22 @@ def test_leaving_member_proposes_its_own_dismissal(members: list[Members], clien
     assert clients["Org1MSP"].consortium().organisations == MSP_IDS[:2]
 
 
+def test_the_last_member_admits_a_successor_with_one_that_has_withdrawn(
+    members: list[Members], clients: dict[str, FLLedger]
+) -> None:
+    for msp_id in MSP_IDS[1:]:
+        clients[msp_id].withdraw()
+    clients["Org1MSP"].vote_on_motion("out", "remove", "Org2MSP")
+    request = answer(members[0].invite("St. Lukas"))
+    members[0].agree(members[0].receive_request(request.text))
+
+    for withdrawn in (members[2], members[1]):  # The first one votes, and the removed one can then sign.
+        assert withdrawn.agree(withdrawn.question("StLukasMSP")).carried
+
+    clients["StLukasMSP"].register("St. Lukas", admission=request.motion)
+    assert clients["Org1MSP"].consortium().organisations == ("Org1MSP", "Org3MSP", "StLukasMSP")
+
+
 def test_two_of_three_members_dismiss_the_third(members: list[Members], clients: dict[str, FLLedger]) -> None:
     for member in members[:2]:
         motion = member.dismiss("Org3MSP")

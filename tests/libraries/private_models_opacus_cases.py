@@ -212,6 +212,14 @@ def test_rows_are_checked_once_in_a_round_or_until_small_batches_had_sixteen_rec
     train(*[in_order] * 8, swapped)
 
 
+def test_layers_behind_zero_weights_are_checked_once_these_have_changed(clipped_sum):
+    net = MODELS["packed"].build()
+    nn.init.zeros_(net.head.weight)
+
+    with pytest.raises(TrainerError, match="reordered"):
+        clipped_sum(net, plain, epochs=2)
+
+
 def test_compiled_parts_are_checked_in_every_round_and_a_compiled_mean_is_rejected(clipped_sum, caplog):
     def reversing(net, x):
         return net.head(net.first(x[:, :4]).tanh().square().flip(0))

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from waiting import wait_for
 
 import fabric_fl as fl
 from fabric_fl.learning import DataError, TrainerError, describe_mlp
@@ -46,6 +47,11 @@ def task(north):
 
 def job_threads():
     return [thread.name for thread in threading.enumerate() if thread.name in ("ledger-events", "signs-of-life")]
+
+
+def wait_until_job_threads_end():
+    """A job tells its threads to end, but does not wait for them."""
+    wait_for(lambda: not job_threads(), 30)
 
 
 def is_lock_free():
@@ -133,7 +139,8 @@ def test_leaving_the_loop_sends_nothing_and_a_new_loop_repeats_the_round(north, 
     _kept = leave(rounds, model)
 
     assert (north.ledger.latest_model(task).j, north.ledger.updates(task, 2)) == (1, ())
-    assert (job_threads(), is_lock_free()) == ([], True)
+    wait_until_job_threads_end()
+    assert is_lock_free()
     assert f"You have left the loop of {task}" in caplog.text
     for job in rounds:
         repeated.append((job.round, model[0][0]))
@@ -150,7 +157,8 @@ def test_a_loop_that_another_thread_has_collected_ends_before_the_next_job(north
     for _ in north.rounds(task, model, examples=5):
         model[0] += 1
 
-    assert (model[0].tolist(), job_threads(), is_lock_free()) == ([3, 3], [], True)
+    wait_until_job_threads_end()
+    assert (model[0].tolist(), is_lock_free()) == ([3, 3], True)
 
 
 def test_a_restarted_script_gets_the_same_seed_and_its_local_arrays(north):
@@ -184,7 +192,8 @@ def test_a_paused_loop_blocks_other_jobs_and_ends_with_its_participant(north, ta
         with pytest.raises(OptionError, match=f"still in a loop over the rounds of {task}"):
             me.run(task)
 
-    assert (job_threads(), is_lock_free(), list(turns)) == ([], True, [])
+    wait_until_job_threads_end()
+    assert (is_lock_free(), list(turns)) == (True, [])
     assert north.ledger.updates(task, 1) == ()
 
 
@@ -202,7 +211,7 @@ def test_a_body_that_trains_nothing_is_an_error_of_the_loop(north, task):
         list(north.rounds(task, [np.zeros(2)], examples=5))
 
     assert "`fit` is the loop's body" in raised.value.__notes__[-1]
-    assert job_threads() == []
+    wait_until_job_threads_end()
 
 
 def test_what_a_loop_cannot_train_is_rejected_at_the_call(north, task):

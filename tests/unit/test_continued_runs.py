@@ -2,6 +2,7 @@
 
 import os
 import shutil
+import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -34,6 +35,13 @@ echo "$*" >>build/ran
 [ "$*" != "$INTERRUPT" ] || kill -INT 0
 case "|$FAIL|" in *"|$*|"*) echo "FAILED a test of $*"; echo "further output"; exit 2;; esac
 """
+
+
+@pytest.fixture(autouse=True)
+def _children_can_be_interrupted():
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background jobs ignore it.
+    yield
+    signal.signal(signal.SIGINT, before)
 
 
 @pytest.fixture

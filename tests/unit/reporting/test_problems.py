@@ -165,6 +165,17 @@ def test_harm_suggests_an_exclusion_if_it_lasts_or_the_members_loss_confirms_it(
     assert [each.kind for each in problems if each.command.endswith("--without Org03MSP")] == ["harmful"] * is_suggested
 
 
+def test_harm_is_a_new_problem_for_a_job_once_it_suggests_an_exclusion():
+    scores = np.full((3, 2, 3), 1000)
+    scores[:, :, 2] = -50_000
+    run = Run([800] * 3, [200] * 3, [Measured([encode_metrics({"loss": 1})] * 3, scores)] * 4)
+
+    [first], [second], [third], [fourth] = problems_by_round(run, is_masked=False)
+
+    assert (second.command, third.command) == ("", "fabric-fl task next task task-2 --best --without Org03MSP")
+    assert first.key == second.key != third.key == fourth.key
+
+
 def test_a_high_loss_suggests_no_exclusion():
     [problem] = problems_after([1, 1, 3])
 

@@ -159,7 +159,7 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
     for test, length in enumerate(lengths):
         usual[test] = max(usual[test], middles[test])
         floor = Fraction(task["first"][test], 2 if task["first"][test] <= 20 * usual[test] else 1)
-        floor = floor if is_first else max(floor, Fraction(5, 2) * 2 ** facts["f"])
+        floor = floor if is_first else max(floor, Fraction(7, 2) * 2 ** facts["f"])
         needed = 0 if is_first else min(len(length) - 1, max(2, len(length) // 2))
         for who, own in length.items():
             shorter = [

@@ -138,11 +138,11 @@ def test_under_fixed_steps_the_numbers_of_examples_play_no_part(examples):
     assert [list(found(20, 20, 61, guard=guard, examples=examples).suspects) for guard in (GUARD, STEPS)] == [[], ["C"]]
 
 
-def test_beside_a_tiny_first_model_the_floor_is_a_length_of_two_and_a_half():
+def test_beside_a_tiny_first_model_the_floor_is_a_length_of_three_and_a_half():
     tiny = GuardSpec(2, first=(1, 1))
 
-    assert found(2, 2, 10, guard=tiny, f=2) == Lengths((2, 2), {}, {"C": 500})
-    assert list(found(2, 2, 11, guard=tiny, f=2).suspects) == ["C"]
+    assert found(2, 2, 14, guard=tiny, f=2) == Lengths((2, 2), {}, {"C": 700})
+    assert list(found(2, 2, 15, guard=tiny, f=2).suspects) == ["C"]
     assert list(found(2, 2, 10, guard=replace(tiny, v=1), f=2).suspects) == ["C"]
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from bench.guard import tables
 from bench.report_page import run_parts
 
-SEED, PRETRAINED_SEED = 2026, 7
+SEED, PRETRAINED_SEED = 5000, 7
 
 
 def _pretrained(_processes: Executor, _heart: Path | None) -> Iterable[str]:

@@ -70,6 +70,17 @@ def test_a_job_joins_only_if_its_organisation_allows_so_many_unique_patients(tmp
     hospitals.join("stay")
 
 
+def test_a_job_joins_only_if_the_tasks_minimum_count_is_at_least_its_organisations(tmp_path, worker):
+    hospitals = Hospitals(tmp_path, worker)
+    hospitals.submit(hospitals.count(hospitals.send("stay", None, at_each(30, 1, "stay", "age"), kind="linear")))
+
+    hospitals.rules = OwnRules(least=11)
+    with pytest.raises(DataError, match=r"has `least: 10` in its schema, and your participant\.json asks for 11"):
+        hospitals.join("stay")
+    hospitals.rules = OwnRules(least=10)
+    hospitals.join("stay")
+
+
 def test_small_minimum_count_is_a_warning_or_an_error_by_the_own_rule(tmp_path):
     small = Organisation(tmp_path, SCHEMA + "least: 5\n").terms.schema
     assert "`least: 5`" in OwnRules().require_least(small, "risk")

@@ -14,7 +14,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.own_code.architecture import KIND, Architecture, frozen_digest
 from fabric_fl.learning.own_code.listing import FROZEN, SENT, TIED, Listed, Listing, all_arrays
 from fabric_fl.ledger.receipts import Endorsed, ReceiptError
-from fl_chaincode.training.models import description, text_digest
+from fl_chaincode.training.models import text_digest
 
 
 @dataclass(frozen=True)
@@ -109,7 +109,7 @@ def _unchecked_in(saved: SavedParts, endorsed: Endorsed) -> tuple[str, ...]:
         raise ReceiptError("its weights are not stored as they were committed")
     if endorsed.description is None:
         return (TASK_FILE,)
-    if (saved.task.id, saved.number, description(saved.task)) != (model.task, model.j, endorsed.description):
+    if (saved.task, saved.number, saved.description) != (model.task, model.j, endorsed.description):
         raise ReceiptError(f"its {TASK_FILE} describes another model than the task does")
     return ()
 

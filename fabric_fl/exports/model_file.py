@@ -31,6 +31,8 @@ from fabric_fl.learning.models.array_files import (
 from fabric_fl.ledger.receipts import ReceiptError
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
+from fl_chaincode.responses import ModelDescription
+from fl_chaincode.training.models import description
 
 TASK, NUMBER, DIGEST, PROOF = (f"fabric-fl.{name}" for name in ("task", "model", "digest", "proof"))
 """The keys of a label."""
@@ -54,10 +56,11 @@ _WEIGHTS = re.compile(r"(?!training_args\.bin$).*\.(safetensors|bin|h5|msgpack)(
 
 
 class SavedParts(NamedTuple):
-    """What `SavedModel.load` reads from a `.flmodel` archive, with the weights by their SHA-256."""
+    """What `SavedModel.load` reads from a `.flmodel` archive, with long texts and the weights by their SHA-256."""
 
-    task: Task
+    task: str
     number: int
+    description: ModelDescription
     digest: str
 
 
@@ -165,13 +168,14 @@ def _saved_parts(archive: zipfile.ZipFile) -> SavedParts:
     try:
         about = read_json(text.decode())
         task, number = Task.from_json(about["task"]), about["number"]
+        described = description(task)  # `from_json` has not checked the fields' types.
     except (AttributeError, FLError, KeyError, TypeError) as error:
         raise ValueError(f"its {TASK_FILE} is not a task's record") from error
     digest = hashlib.sha256()
     with open_member(archive, _IN_FLMODEL) as file:
         while chunk := file.read(1 << 20):
             digest.update(chunk)
-    return SavedParts(task, number, digest.hexdigest())
+    return SavedParts(task.id, number, described, digest.hexdigest())
 
 
 def _label_with_proof(label: dict[str, Any], path: Path) -> dict[str, Any]:

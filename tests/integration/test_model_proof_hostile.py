@@ -73,6 +73,23 @@ def test_a_file_that_is_changed_at_random_gets_a_verdict(files, tmp_path, pytest
     assert words.keys() == {"holds", "DOES NOT HOLD"}
 
 
+@pytest.mark.parametrize("value", [True, [1], {"a": 1}], ids=repr)
+@pytest.mark.parametrize("field", ["id", "data", "model.kind", "model.loss", "model.architecture"])
+def test_an_archive_does_not_hold_if_a_text_of_its_task_is_no_text(files, tmp_path, field, value):
+    with (
+        zipfile.ZipFile(files[".flmodel"]) as true,
+        zipfile.ZipFile(file := tmp_path / "model.flmodel", "w") as changed,
+    ):
+        about, (parent, _, name) = json.loads(true.read("task.json")), field.rpartition(".")
+        about["task"].get(parent, about["task"])[name] = value
+        changed.comment = true.comment
+        for member in true.namelist():
+            changed.writestr(member, json.dumps(about) if member == "task.json" else true.read(member))
+
+    assert "its task.json" in verdict_text(file, verify_model(file), is_trusted=False)
+    assert first_word(file) == "DOES NOT HOLD"
+
+
 @pytest.mark.parametrize("value", [[], [1], "", 1, None], ids=repr)
 def test_a_signed_record_gets_a_verdict_whatever_one_of_its_fields_is(files, tmp_path, value):
     parts = Parts.read(files[".npz"])

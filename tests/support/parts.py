@@ -24,7 +24,7 @@ NETWORKS = (
 COUNTS = {"rest": 4, "libraries": 2}
 """The number of parts of each kind of slow test. `.ci/run` and `make help` name them."""
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
-LIMIT_S = 1000
+LIMIT_S = 780
 """The processor time of a part that ends within ten minutes on two cores."""
 _QUICK_S = 4
 _UNMEASURED_S = 20  # what a new slow file is assumed to take

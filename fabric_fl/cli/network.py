@@ -8,7 +8,6 @@ exchange certificates with `share` and `import`.
 from __future__ import annotations
 
 import dataclasses
-import json
 import os
 import re
 import shlex
@@ -413,26 +412,31 @@ def share(file: Path, home: Path, out: Output) -> None:
     metavar="HOST:PORT",
     help="Where your peers reach the contract's process. Also writes FOLDER/fl.json, and certificates to FOLDER-tls.",
 )
+@click.option(
+    "--standard-builder",
+    is_flag=True,
+    help="For peers as Fabric ships them. The package then holds FOLDER/fl.json, with your peers' key.",
+)
 @with_output
-def package(folder: Path, address: str | None, out: Output) -> None:
-    """Write the contract's package and its external builder to FOLDER, for a channel that you operate yourself.
+def package(folder: Path, address: str | None, standard_builder: bool, out: Output) -> None:
+    """Write the contract's package to FOLDER, for a channel that you operate yourself.
 
-    Prints the package ID, which is the same at all organisations that have the same version of fabric-fl.
-    FOLDER/version has the version to approve.
+    Prints the package ID. FOLDER/version has the version to approve, which is the same at all organisations that have
+    the same version of fabric-fl. Without --standard-builder, so is the ID, but your peers need FOLDER/ccaas_builder.
     """
     from fabric_fl.network.fabric import contract_tls
     from fabric_fl.network.fabric.package import write_for_peers
-    from hlf.mspdir import write_private
 
-    package_id = write_for_peers(folder)
+    connection = folder / "fl.json"
     if address is not None:
-        connection, tls = folder / "fl.json", Path(f"{folder.resolve()}-tls")
+        tls = Path(f"{folder.resolve()}-tls")
         if connection.exists() or tls.exists():
             raise networks.NetworkError(
                 f"{connection} or {shown(tls)} exists already, and your peers may be using it",
                 remedy="For an upgrade, leave --address out. For new certificates, delete both first.",
             )
-        write_private(connection, json.dumps(contract_tls.issue(address, tls), indent=2).encode())
+        contract_tls.write_connection(connection, address, tls)
+    package_id = write_for_peers(folder, contract_tls.read_connection(connection) if standard_builder else None)
     out.text(package_id, {"folder": str(folder), "package_id": package_id})
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import datetime
+import json
 import re
 from pathlib import Path
 
@@ -74,6 +75,44 @@ def issue(address: str, folder: Path) -> dict[str, object]:
         "client_cert": client_pem,
         "root_cert": root_pem,
     }
+
+
+def write_connection(file: Path, address: str, folder: Path) -> None:
+    """Create certificates in a folder, as `issue` does, and write the peers' `connection.json` to a private file.
+
+    Raises:
+        NetworkError: The address is not valid, or the file or the folder cannot be written.
+    """
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)  # Not private, because peers run the builder from a copy.
+        write_private(file, json.dumps(issue(address, folder), indent=2).encode())
+    except OSError as error:
+        raise NetworkError(
+            f"cannot write to {file.parent}: {error.strerror or error}", remedy="Name a folder that you can write to."
+        ) from error
+
+
+def read_connection(file: Path) -> dict[str, object]:
+    """Return the peers' `connection.json` from a file that `network package` or its user has written.
+
+    Raises:
+        NetworkError: The file cannot be read, or names no address.
+    """
+    try:
+        connection = json.loads(file.read_bytes())
+    except OSError as error:
+        raise NetworkError(
+            f"cannot read {file}, which says where your peers reach the contract: {error.strerror}",
+            remedy="The first time, add --address HOST:PORT. For an upgrade, name the folder of the earlier package.",
+        ) from error
+    except ValueError:
+        connection = None
+    if not isinstance(connection, dict) or not connection.get("address"):
+        raise NetworkError(
+            f"{file} is not a JSON object with an address",
+            remedy="Write it as Fabric's connection.json, or delete it and add --address HOST:PORT.",
+        )
+    return connection
 
 
 def _sign_certificate(

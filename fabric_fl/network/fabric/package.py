@@ -15,6 +15,7 @@ from pathlib import Path
 from fabric_fl.network.errors import NetworkError, UpgradeError
 from fl_chaincode.release import VERSION as RELEASED_VERSION
 from fl_chaincode.release import rules_digest, version_in, version_of
+from hlf.mspdir import write_private
 
 VERSION = "1.0"
 """The fixed definition version: for other chaincodes, on devnet, and for the contract of fabric-fl 0.3.0 or earlier."""
@@ -76,18 +77,26 @@ def package(name: str, source: str | None = None, connection: Mapping[str, objec
     return Package(name, _reproducible_tar_gz({"metadata.json": metadata, "code.tar.gz": code}), version, source or "")
 
 
-def write_for_peers(folder: Path) -> str:
+def write_for_peers(folder: Path, connection: Mapping[str, object] | None = None) -> str:
     """Write what Fabric peers need to run the fabric-fl chaincode into a folder, and return the package ID.
 
-    These are the chaincode package, `fl.tgz`, its definition's `version`, and the external builder, `ccaas_builder`.
+    These are the chaincode package, `fl.tgz`, and its definition's `version`.
+
+    Args:
+        folder: The folder to write to.
+        connection: Contents of the `connection.json` that Fabric's standard builder needs in the package, which then
+            holds a key. Without it, the folder also gets fabric-fl's external builder, `ccaas_builder`.
 
     Raises:
         NetworkError: The folder cannot be written.
     """
-    contract = package("fl", rules_digest())
+    contract = package("fl", rules_digest(), connection)
     try:
-        shutil.copytree(BUILDER, folder / BUILDER.name, dirs_exist_ok=True)
-        (folder / "fl.tgz").write_bytes(contract.content)
+        if connection:
+            write_private(folder / "fl.tgz", contract.content)
+        else:
+            shutil.copytree(BUILDER, folder / BUILDER.name, dirs_exist_ok=True)
+            (folder / "fl.tgz").write_bytes(contract.content)
         (folder / "version").write_text(f"{contract.version}\n")
     except OSError as error:
         raise NetworkError(

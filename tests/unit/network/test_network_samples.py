@@ -2,7 +2,9 @@
 
 import json
 import ssl
+import tarfile
 from contextlib import suppress
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -53,6 +55,32 @@ def test_certificates_that_peers_may_use_are_not_replaced(call):
     assert "exists already" in call("package", "ours", "--address", "localhost:9999").stderr
     assert call("package", "ours").exit_code == 0
     assert Path("ours/fl.json").read_text() == before
+
+
+def test_a_package_for_fabrics_own_builder_holds_the_connection_and_is_private(call):
+    ours, theirs = (
+        call("package", folder, "--standard-builder", "--address", "localhost:9999").stdout
+        for folder in ("ours", "theirs")
+    )
+    first = Path("ours/fl.tgz").read_bytes()
+
+    with tarfile.open("ours/fl.tgz") as package, tarfile.open(fileobj=package.extractfile("code.tar.gz")) as code:
+        assert json.load(code.extractfile("connection.json")) == json.loads(Path("ours/fl.json").read_text())
+    assert Path("ours/fl.tgz").stat().st_mode & 0o777 == 0o600
+    assert ours == f"fl_{Path('theirs/version').read_text().strip()}:{sha256(first).hexdigest()}\n" != theirs
+    assert "exists already" in call("package", "ours", "--address", "localhost:9999").stderr
+    assert Path("ours/fl.tgz").read_bytes() == first
+    assert call("package", "ours", "--standard-builder").stdout == ours, "an upgrade keeps the certificates"
+
+
+@pytest.mark.parametrize("content", [None, "{", "[]", "{}"])
+def test_no_package_for_fabrics_own_builder_is_written_without_an_address(call, content):
+    if content is not None:
+        Path("ours").mkdir()
+        Path("ours/fl.json").write_text(content)
+
+    assert "--address HOST:PORT" in call("package", "ours", "--standard-builder").stderr
+    assert not Path("ours/fl.tgz").exists()
 
 
 @pytest.mark.parametrize("address", ["host", ":9999", "host:0", "host:70000", "a_b:9999"])

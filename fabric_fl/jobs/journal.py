@@ -17,12 +17,15 @@ Layout, below the organisation's private folder::
     <task>/<round, eight digits>/state.safetensors    and the server step's state
 
 <task>/job.lock, job.guard and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/horizon.json
-records which rounds' folders have been deleted; see retention.py.
+records which rounds' folders have been deleted; see retention.py. <task>/kept.json lists the models that the task keeps
+after its end; see kept_models.py.
 """
 
 from __future__ import annotations
 
 import json
+import os
+import re
 import secrets
 import shutil
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -51,11 +54,13 @@ __all__ = [
     "writing",
 ]
 
+TASK_ID = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 MODEL, STATE = "model.safetensors", "state.safetensors"
 _PUBLISHED = "masked.safetensors"
 _MASKING = "masking.json"
 _RELATIVE = "relative-scores.json"
 _HORIZON = "horizon.json"
+_KEPT = "kept.json"
 
 
 class JournalError(FabricFLError):
@@ -146,6 +151,12 @@ class MaskingEntry:
 def new_nonce() -> str:
     """Return 32 random bytes from the operating system, as 64 hexadecimal digits."""
     return secrets.token_hex(32)
+
+
+def tasks_with_folders(folder: Path) -> list[str]:
+    """Return the names of the folders in a private folder that can be the ID of a task."""
+    with os.scandir(folder) as entries:
+        return sorted(entry.name for entry in entries if TASK_ID.fullmatch(entry.name) and entry.is_dir())
 
 
 def tasks_with_keys(folder: Path) -> list[str]:
@@ -316,6 +327,14 @@ class Journal:
     def record_retention_progress(self, fields: dict[str, Any]) -> None:
         """Store how far the deletion of old rounds' files has got, so that a restarted job can resume it."""
         _write_json_object(self._folder / _HORIZON, fields)
+
+    def kept_models(self) -> dict[str, Any] | None:
+        """Return the stored list of the models that the task keeps after its end; None if none is stored."""
+        return _read_json_object(self._folder / _KEPT)
+
+    def record_kept_models(self, fields: dict[str, Any]) -> None:
+        """Store the list of the models that the task keeps after its end."""
+        _write_json_object(self._folder / _KEPT, fields)
 
     def forget_rounds(self, last: int, but: Collection[int]) -> None:
         """Delete the folders of rounds up to and including `last`, except those in `but`."""

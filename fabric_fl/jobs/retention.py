@@ -2,7 +2,7 @@
 
 The horizon is the number of recent models for which all organisations keep the updates and base models. An organisation
 may delete older ones from its own store, together with the journals of their rounds. It keeps the initial, the newest
-and the best model, and every blob that another task on the ledger still needs.
+and the best model, and the models that other tasks keep (kept_models.py).
 
 The ledger supplies the digests to delete. Progress is stored in the private folder, so that a killed process resumes.
 If that file is lost, every round is examined again.
@@ -23,11 +23,11 @@ from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, tasks_with_keys
+from fabric_fl.jobs.kept_models import OtherTasks, digests_of, kept_numbers
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.status import Revealed, TaskStatus
-from fabric_fl.models import CommittedModels
-from fl_chaincode.records import RUNNING, Head, Reveal, Task
+from fl_chaincode.records import RUNNING, Reveal
 
 logger = logging.getLogger(__name__)
 
@@ -77,8 +77,7 @@ class Retention:
         self._expired: ExpiredRounds | None = None
         self._done: tuple[int, int] | None = None  # numbers of models and unsettled rounds at the last deletion
         self._reveals: dict[int, Mapping[str, Revealed]] = {}  # of rounds in which all updates were revealed
-        self._others: dict[str, CommittedModels] = {}
-        self._ended: dict[str, frozenset[str]] = {}  # digests that ended tasks still need, by task
+        self._others = OtherTasks(context.private, context.task)
         self._warned = -math.inf
         context.organisation.shares_store()  # This warns before the disk fills.
 
@@ -172,7 +171,7 @@ class Retention:
             committed = model.round == number  # otherwise the round was aborted, and a later one made this model
             if committed:
                 before = context.models.record(j - 1)
-                left = [*filter(None, (before.digest, before.state)), *self._update_digests(number, model.included)]
+                left = [*digests_of(before), *self._update_digests(number, model.included)]
                 expired.unsettled[str(number)] = model.digest
                 j += 1
             else:
@@ -238,32 +237,10 @@ class Retention:
     def _needed_digests(self, status: TaskStatus) -> frozenset[str]:
         """Return the digests of the models and optimiser states that must not be deleted from the blob store.
 
-        These are the initial, best and recent ones of this task, and of every other task whose model has the same size
-        in bytes, because such a task could use the same blob.
+        These are the initial, best and recent ones of this task, and of the other tasks that could use the same blob.
         """
-        context = self._context
-        digests = set(_retained_digests(context.models, status.task, status.head))
-        for task in context.ledger.tasks():
-            if task.id == context.task.id or task.model.size != context.task.model.size:
-                continue
-            if task.id not in self._ended:
-                head = context.ledger.head(task.id)
-                models = self._others.setdefault(task.id, CommittedModels(context.ledger, context.reader, task))
-                kept = frozenset(_retained_digests(models, task, head))
-                if head.status == RUNNING:
-                    digests |= kept
-                    continue
-                self._ended[task.id] = kept
-                del self._others[task.id]
-            digests |= self._ended[task.id]
-        return frozenset(digests)
-
-
-def _retained_digests(models: CommittedModels, task: Task, head: Head) -> Iterator[str]:
-    """Yield the digests of a task's initial, best and recent models, and of their optimiser states."""
-    for j in {0, head.best_j or 0, *range(max(0, head.j - task.horizon_rounds), head.j + 1)}:
-        record = models.record(j)
-        yield from filter(None, (record.digest, record.state))
+        own = map(self._context.models.record, kept_numbers(status.task, status.head))
+        return frozenset(self._others.kept_digests(self._context.ledger).union(*map(digests_of, own)))
 
 
 def forget_ended_keys(ledger: FLLedger, private: Path) -> None:

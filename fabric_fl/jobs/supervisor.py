@@ -13,7 +13,6 @@ import datetime
 import json
 import logging
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -29,6 +28,7 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.exit_status import ExitStatus, clear_exit_status, read_exit_status
+from fabric_fl.jobs.journal import TASK_ID
 from fabric_fl.jobs.lock import LockOwner, is_job_running, running_job
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
@@ -37,7 +37,6 @@ logger = logging.getLogger(__name__)
 JOBS_FOLDER = Path("desk", "parts")
 """The folder of the desired jobs and their logs, relative to the organisation's folder."""
 RUN_COMMAND = (sys.executable, "-m", "fabric_fl.cli", "participant", "run")
-TASK_ID = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
 _POLL_S = 10.0
 _FIRST_DELAY_S, _MAX_DELAY_S = 5.0, 300.0
 """The first and the longest delay before a job is restarted, in seconds (exponential backoff)."""

@@ -4,10 +4,12 @@ import logging
 
 import numpy as np
 import pytest
+from lone_organisation import DATA, add_one, lone_participant, zeros
 from organisations import ORGANISATIONS, TASK, Consortium
 from scripted_rounds import NONCE, Script
 from soaking import times
 
+import fabric_fl as fl
 from fabric_fl.aggregation import AggregationWorker, Tensors, UpdateBlob, UpdateHeader, encode
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobRefusedError, BlobStore
@@ -160,6 +162,25 @@ def test_retention_keeps_a_blob_that_another_task_refers_to(consortium):
     consortium.run([consortium.participant(msp_id, keep="horizon", on_step=start) for msp_id in ORGANISATIONS])
     for msp_id in ORGANISATIONS:
         assert blobs(consortium, msp_id) == named(consortium, first=4) | {best(consortium, before=4), *started}
+
+
+@pytest.mark.parametrize("stored", ["as written", "missing", "damaged"])
+def test_retention_keeps_the_models_of_an_ended_task_that_computed_the_same(tmp_path, stored):
+    def train(name, rounds):
+        me.create_task(name, fl.weights_of(zeros), rounds=rounds, horizon_rounds=1, scoring={"rule": "none"})
+        me.train(name, DATA, model=zeros, fit=add_one, progress=False)
+
+    with lone_participant(tmp_path) as me:
+        train("short", 3)
+        if stored == "missing":
+            (tmp_path / "private" / "short" / "kept.json").unlink()
+        elif stored == "damaged":
+            (tmp_path / "private" / "short" / "kept.json").write_text("{")
+        train("long", 7)
+        models = me.ledger.models("long")
+
+        assert [model.digest for model in me.ledger.models("short")] == [model.digest for model in models[:4]]
+        assert [model.j for model in models if BlobStore(tmp_path / "blobs").has(model.digest)] == [0, 2, 3, 6, 7]
 
 
 def test_a_late_validator_attests_what_is_within_the_horizon(consortium):

@@ -54,6 +54,17 @@ def test_all_distributions_have_one_version_and_the_sdk_needs_what_its_parts_nee
     assert own.get("scripts", {}).items() <= sdk["scripts"].items()
 
 
+def test_a_clone_on_windows_has_the_same_bytes(tmp_path):
+    files = {"rule.py": b"a = 1\n", "table.csv": b"a,b\r\n1,2\r\n"}
+    for name, content in (files | {".gitattributes": (ROOT / ".gitattributes").read_bytes()}).items():
+        (tmp_path / name).write_bytes(content)
+
+    for words in ("init --quiet", "add .", "checkout-index --all --prefix=clone/"):
+        subprocess.run(["git", "-c", "core.autocrlf=true", *words.split()], cwd=tmp_path, check=True)
+
+    assert {name: (tmp_path / "clone" / name).read_bytes() for name in files} == files
+
+
 def test_make_help_lists_every_target():
     targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)) - {
         "quick-tests",

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import getpass
 import logging
 import secrets
 import socket
@@ -14,6 +13,7 @@ import uvicorn
 
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import read_or_create_secret
+from hlf.osutil.portability import user_name
 
 logger = logging.getLogger(__name__)
 
@@ -66,7 +66,7 @@ def load_tls(certificate: Path, key: Path, password: str | None = None) -> ssl.S
             file.read_bytes()
         except OSError as error:
             raise ListeningError(
-                f"the user {getpass.getuser()} cannot read {file}: {error.strerror}",
+                f"the user {user_name()} cannot read {file}: {error.strerror}",
                 remedy="Check the path. If only root may read the file, give this user a private copy.",
             ) from error
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import getpass
+import math
 import os
 import sys
 import threading
@@ -22,13 +24,21 @@ NO_WAIT: int = getattr(os, "O_NONBLOCK", 0)
 
 _seek_lock = threading.Lock()
 _CGROUP_MEMORY_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")  # of containers
+# A container's quota of processor time and its period: cgroup v2 has both in one file, and v1 in two.
+_CGROUP_CPU_LIMITS = (
+    ("/sys/fs/cgroup/cpu.max",),
+    ("/sys/fs/cgroup/cpu/cpu.cfs_quota_us", "/sys/fs/cgroup/cpu/cpu.cfs_period_us"),
+)
 
 
 def cores() -> int:
-    """Return how many cores this process may run on."""
-    if hasattr(os, "sched_getaffinity"):
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
+    """Return how many cores this process may use: those it may run on, or its container's limit, rounded up."""
+    limits = [len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1]
+    for files in _CGROUP_CPU_LIMITS:
+        with suppress(OSError, ValueError):  # Without a limit, the quota is `max` or -1.
+            quota, period = (int(word) for file in files for word in Path(file).read_bytes().split())
+            limits += [math.ceil(quota / period)] if quota > 0 else []
+    return min(limits)
 
 
 def memory() -> int:
@@ -43,6 +53,14 @@ def memory() -> int:
         allowed = resource.getrlimit(resource.RLIMIT_DATA)[0]
         limits += [allowed] if allowed != resource.RLIM_INFINITY else []
     return min(limits)
+
+
+def user_name() -> str:
+    """Return the name of this process's user, or its ID if it has no name, as often in a container."""
+    try:
+        return getpass.getuser()
+    except (KeyError, OSError):  # OSError since Python 3.13
+        return str(os.getuid())
 
 
 def is_on_container_overlay(path: Path) -> bool:

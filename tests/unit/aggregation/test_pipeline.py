@@ -1,6 +1,5 @@
 """The threaded block pipeline, and exact weighted sums of blocks."""
 
-import os
 import threading
 import time
 
@@ -12,6 +11,7 @@ from hypothesis import strategies as st
 from fabric_fl.aggregation import pipeline, weighted_sum
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.pipeline import Step
+from hlf.osutil import portability
 from fabric_fl.aggregation.quantisation import max_magnitude
 from fabric_fl.aggregation.weighted_sum import Adder
 
@@ -71,7 +71,7 @@ def test_pipeline_keeps_the_order_of_blocks_in_ordered_steps_and_of_steps_in_eac
 def test_cores_returns_all_cores_or_the_configured_number(monkeypatch):
     monkeypatch.delenv(pipeline.THREADS, raising=False)
     available = pipeline.cores()
-    assert available == len(os.sched_getaffinity(0))
+    assert available == portability.cores()
     assert 1 <= available <= 4096
     monkeypatch.setenv(pipeline.THREADS, "1")
     assert pipeline.cores() == 1

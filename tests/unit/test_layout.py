@@ -4,6 +4,7 @@ import ast
 import importlib.util
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tomllib
@@ -66,10 +67,7 @@ def test_a_clone_on_windows_has_the_same_bytes(tmp_path):
 
 
 def test_make_help_lists_every_target():
-    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)) - {
-        "quick-tests",
-        "tff-platform",
-    }
+    targets = set(re.findall(r"^([a-z-]+):", (ROOT / "Makefile").read_text(), re.MULTILINE)) - {"quick-tests"}
 
     shown = subprocess.run(["make"], cwd=ROOT, env=BY_HAND, capture_output=True, text=True, check=True).stdout
 
@@ -130,39 +128,40 @@ def test_no_two_files_of_tests_have_the_same_name():
     assert sorted(name for name in set(names) if names.count(name) > 1) == []
 
 
-def test_make_reports_a_missing_python_in_one_sentence():
-    looked = subprocess.run(
-        ["make", "--silent", "python", "PYTHON=python2.7-of-old"],
-        cwd=ROOT,
-        env=BY_HAND,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-
-    sentence, makes_own = looked.stderr.splitlines()
-    assert sentence == "make: python2.7-of-old was not found; install it, or name another with PYTHON=…"
-    assert makes_own.startswith("make: ***")
-    assert looked.stdout == ""
+def make_with(pythons, target, folder):
+    """Run make where the only Pythons are these, by name and minor version, and none has ensurepip, as on Ubuntu."""
+    for name, minor in pythons.items():
+        start = f"import sys; sys.version_info = (3, {minor}, 0); sys.modules.update(ensurepip=None)"
+        (folder / name).write_text(f'#!/bin/sh\nexec "{sys.executable}" -S -c "{start}; $2"\n')
+        (folder / name).chmod(0o755)
+    command = [shutil.which("make"), "--silent", target, f"VENV={folder / 'venv'}"]
+    variables = {"PATH": str(folder), "HOME": str(folder)}
+    return subprocess.run(command, cwd=ROOT, env=variables, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("demo", ["demo", "demo-plain", "demo-masked"])
-def test_make_demo_on_a_platform_without_tff_names_an_alternative(demo):
-    result = subprocess.run(
-        ["make", demo, "PYTHON=python2.7-of-old"],
-        cwd=ROOT,
-        env=BY_HAND,
-        capture_output=True,
-        text=True,
-        check=False,
-    )
+@pytest.mark.parametrize(
+    ("pythons", "chosen"),
+    [
+        ({"python3": 13, "python3.13": 13, "python3.11": 11}, "python3.11"),
+        ({"python3": 9, "python3.12": 12}, "python3.12"),
+        ({"python3": 15}, "python3"),
+    ],
+)
+def test_make_takes_python_3_11_or_else_a_newer_one(pythons, chosen, tmp_path):
+    assert make_with(pythons, "python", tmp_path).stdout == f"{tmp_path / chosen}\n"
 
-    assert result.returncode == 2
-    said, makes_own = result.stderr.splitlines()
-    assert said.startswith("TensorFlow Federated needs Python 3.11 on Linux x86-64, and this is ")
-    assert said.endswith("`fabric-fl example hospital` does without it.")
-    assert makes_own.startswith("make: ***")
-    assert result.stdout == ""
+
+@pytest.mark.parametrize(
+    ("minor", "remedy"), [(9, "brew install python@3.11"), (12, "`sudo apt install python3.12-venv`")]
+)
+def test_make_demo_names_what_to_install_if_python_cannot_serve(minor, remedy, tmp_path):
+    done = make_with({"python3": minor}, "demo", tmp_path)
+
+    sentence, *makes_own = done.stderr.splitlines()
+    assert remedy in sentence
+    assert all(": *** " in line for line in makes_own)
+    assert done.returncode == 2
+    assert not (tmp_path / "venv").exists()
 
 
 @pytest.mark.text

@@ -11,9 +11,9 @@ from hypothesis import strategies as st
 from fabric_fl.aggregation import pipeline, weighted_sum
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.pipeline import Step
-from hlf.osutil import portability
 from fabric_fl.aggregation.quantisation import max_magnitude
 from fabric_fl.aggregation.weighted_sum import Adder
+from hlf.osutil import portability
 
 MAX = 2**31 - 1
 

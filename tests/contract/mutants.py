@@ -292,8 +292,8 @@ STARTS = (
     Mutant(
         "a task starts before its last trainer",
         "training.joining",
-        "or any(trainer not in joined",
-        "or all(trainer not in joined",
+        "return all(state.get(kind",
+        "return any(state.get(kind",
     ),
     Mutant("who has not joined is selected", "training.selection", "if participant in present]", "if present]"),
     dropped("anybody starts a task", "training.joining", "caller.msp_id != task.sponsor"),

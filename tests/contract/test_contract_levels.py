@@ -6,8 +6,10 @@ import re
 from pathlib import Path
 
 import pytest
-from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, argument, caller
+from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, argument, caller, examples
 from every_call import call_everything
+from hypothesis import given
+from hypothesis import strategies as st
 from market_scenario import Market
 
 import fl_chaincode
@@ -16,6 +18,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger as Clients
 from fabric_fl.workspace import actions
 from fl_chaincode import dispatch
+from fl_chaincode.canonical import H
 from fl_chaincode.levels import NEWEST_LEVEL, signed_level
 from fl_chaincode.memory import MemoryLedger, Transaction
 from fl_chaincode.records import Participant
@@ -425,3 +428,42 @@ def test_a_second_request_for_tokens_that_have_their_majority_is_pointed_to_the_
         assert actions.issue(member, ORG3, 100, "grant").record.issued
     assert members[0].supply() == 100
     assert not actions.issue(members[0], ORG3, 100, "next-year").record.issued
+
+
+# ---------------------------------------------------------------- joins
+
+THIRTY = [f"Org{number}MSP" for number in range(1, 31)]
+
+
+def joins_sent(order: list[str], level: int, *, is_masked: bool) -> int:
+    """Let all trainers join at once, in this order within each block, and again until their joins are valid."""
+    scenario = Earlier()
+    scenario.ledger.level = level
+    for trainer in THIRTY[3:]:
+        scenario.call(trainer, "participants:Register", {"name": trainer})
+    masks = {"masking": {"groups": 1}, "scoring": {"rule": "none", "cap_percent": 200}, "min_updates": 30}
+    scenario.create(trainers=THIRTY, k=30, **(masks if is_masked else {"start": "joined"}))
+
+    def endorsed(who: str) -> Transaction:
+        claim = {"public": H("a key", who)[:62] + "00", "num_examples": 100}
+        return scenario.endorse(who, *(("masks:Join", TASK, claim) if is_masked else ("tasks:Join", TASK)))
+
+    sent = 0
+    while order:
+        assert scenario.round(1)["status"] == "waiting"
+        sent += len(order)
+        valid = scenario.ledger.commit(*map(endorsed, order))
+        order = [who for who, is_valid in zip(order, valid, strict=True) if not is_valid]
+    assert (scenario.round(1)["status"], set(scenario.round(1)["selected"])) == ("open", set(THIRTY))
+    return sent
+
+
+@pytest.mark.parametrize("is_masked", [False, True])
+@examples(5)
+@given(order=st.permutations(THIRTY) | st.just(THIRTY[::-1]))
+def test_thirty_trainers_that_join_at_once_send_fewer_than_sixty_joins_and_open_the_round(is_masked, order):
+    assert joins_sent(order, 2, is_masked=is_masked) < 60
+
+
+def test_below_level_2_a_block_holds_one_valid_join():
+    assert joins_sent(THIRTY, 1, is_masked=False) == sum(range(31))

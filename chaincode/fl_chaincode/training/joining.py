@@ -60,19 +60,34 @@ def record_join(state: Writer, task: Task, trainer: str, record: Record) -> None
     head = lookup.head(state, task.id)
     if head.status != RUNNING:
         raise FLError("FL-TASK-ENDED", f"task {task.id} is {head.status}")
-    joined = (*lookup.joined_trainers(state, task), trainer)
+    if not state.has_level(2):
+        lookup.joined_trainers(state, task)  # The audit compares the keys read, and a join used to read all of these.
     waiting = lookup.round_record(state, task.id, FIRST_ROUND)
+    is_last = waiting.status == WAITING and _is_last_to_join(state, task, trainer, type(record))
+    if is_last and _renew_series(state, task, record):
+        state.put(_open_first_round(state, task, waiting, task.trainers))
     state.put(record)
-    if waiting.status != WAITING or any(trainer not in joined for trainer in task.trainers):
-        return
-    if isinstance(record, Masking) and task.series is not None:
-        # The task repeats a statistical analysis, and the difference of two runs' totals could expose added patients.
-        # So `renew` requires three trainers to state that they have new patients: two could read each other's totals.
-        # A transaction cannot read its own writes, so `record` replaces any stored record of this trainer.
-        others = [known for known in lookup.maskings(state, task) if known.participant != trainer]
-        if not repeated_analyses.renew(state, task, [*others, record]):
-            return
-    state.put(_open_first_round(state, task, waiting, joined))
+
+
+def _renew_series(state: Writer, task: Task, record: Record) -> bool:
+    """Return whether a task may start with this last join, and record the new tables if it repeats an analysis."""
+    if not isinstance(record, Masking) or task.series is None:
+        return True
+    # The difference of two runs' totals could expose added patients. So `renew` requires three trainers to state that
+    # they have new patients: two could read each other's totals. `record` replaces any stored record of its trainer.
+    others = [known for known in lookup.maskings(state, task) if known.participant != record.participant]
+    return repeated_analyses.renew(state, task, [*others, record])
+
+
+def _is_last_to_join(state: Writer, task: Task, trainer: str, kind: type[Record]) -> bool:
+    """Return whether all other trainers have joined, reading from this one's successor to the first that has not.
+
+    Only one absent trainer then reads the key of another. So a join invalidates at most one other, and n trainers send
+    fewer than 2n. The last valid join always opens the round, because any trainer that it has missed invalidates it.
+    """
+    place = task.trainers.index(trainer)
+    others = (*task.trainers[place + 1 :], *task.trainers[:place])
+    return all(state.get(kind, task.id, other) is not None for other in others)
 
 
 def start(state: Writer, caller: Caller, task_id: str) -> Round:

@@ -96,6 +96,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── TableError                       a table cannot be read, or does not fit the schema
     │   └── OpenQuestionError            its owner must answer a question first
     ├── TaskFileError                    a task file is not valid
+    ├── TaskNeededError                  an ended task's files cannot be freed now
     ├── UnknownNameError                 no organisation has this name
     └── WorkerError                      a process that aggregates or trains has failed
 """

@@ -97,6 +97,7 @@ class ParticipantFile:
         spent: The file that records the privacy budget spent. None for the default in the user's state folder.
         approval: Whether the organisation takes part in a task only after an approver has approved what is sent.
         approval_for_programs: Whether the organisation's Python programs also need approval: `"approval": "always"`.
+        free_after_days: Days after which `participant serve` frees an ended task's files. None for never.
     """
 
     msp_id: str
@@ -115,6 +116,7 @@ class ParticipantFile:
     spent: Path | None = None
     approval: bool = False
     approval_for_programs: bool = False
+    free_after_days: int | None = None
 
     @property
     def others(self) -> dict[str, str]:
@@ -140,7 +142,17 @@ class ParticipantFile:
         file = Path(path)
         fields = load_json(file, ProfileError).mapping(
             ("schema", "msp_id", "channel", "chaincode", "private", "store", "stores"),
-            ("masked_only", "keep", "store_options", "least", "alone", "copies", "spent", "approval"),
+            (
+                "masked_only",
+                "keep",
+                "store_options",
+                "least",
+                "alone",
+                "copies",
+                "spent",
+                "approval",
+                "free_after_days",
+            ),
         )
         schema = fields["schema"].integer(0, 2**53)
         if schema != 1:
@@ -171,6 +183,7 @@ class ParticipantFile:
             copies="copies" not in fields or fields["copies"].boolean(),
             approval=bool(approval),
             approval_for_programs=approval == "always",
+            free_after_days=fields["free_after_days"].integer(1, 36_500) if "free_after_days" in fields else None,
         )
 
 

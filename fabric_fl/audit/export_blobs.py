@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from fabric_fl.aggregation import BlobError, BlobFile
+from fabric_fl.audit.freed import summed_reveals
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
@@ -72,13 +73,9 @@ class _BlobCollector:
     def updates(self, ledger: FLLedger, record: Model, number: int) -> bool:
         """Fetch the files of a round's included and rejected updates for the export; return whether all were found."""
         complete = True
-        for update, reveal in ledger.updates(record.task, number):
-            if reveal is None or update.participant not in {*record.included, *record.refused}:
-                continue
-            if record.refused.get(update.participant) == "FL-BLOB-SIZE":
-                continue  # validators rejected it without reading it
+        for reveal in summed_reveals(record, ledger.updates(record.task, number)):
             try:
-                sources = self._models.sources([update.participant, *record.attested_by])
+                sources = self._models.sources([reveal.participant, *record.attested_by])
                 path = self._reader.fetch(reveal.digest, reveal.size, sources)
                 self.files[reveal.digest] = BlobFile(path, reveal.digest, reveal.size)
             except BlobUnavailableError:

@@ -11,6 +11,7 @@ from collections import deque
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from fabric_fl._text import listed
 from fabric_fl.aggregation import AggregationResult, BlobError, Layout
 from fabric_fl.audit.budgets import check_budgets
 from fabric_fl.audit.checks import (
@@ -24,6 +25,7 @@ from fabric_fl.audit.checks import (
 from fabric_fl.audit.dissent import dissents
 from fabric_fl.audit.exchanges import check_exchanges
 from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.freed import FreedFiles
 from fabric_fl.audit.recomputation import Recomputation, RoundStart, TaskInputs, check_by_kind
 from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound
 from fabric_fl.audit.round_context import RoundContext
@@ -111,6 +113,7 @@ class Replay:
         self._task_inputs = TaskInputs(task, models, reader, layout, Weights(ledger, task_id))
         self._context = RoundContext(ledger, task, is_executed=is_executed)
         scores, self._head, self._held, self._recorded = _read_task_accounts(ledger, task)
+        self._freed = FreedFiles(reader, models, self._head)
         self._cumulative_scores = CumulativeScores(task_id)
         self._settled = {scored.round: scored for scored in scores}
         self._settlements = [scored.settlement for scored in scores if scored.settlement is not None]
@@ -193,10 +196,13 @@ class Replay:
         findings += dissents(round_, record, records.attested, recomputation, self._context)
         findings += check_exchanges(self._ledger, self._task, round_, records.updates, self._task_inputs)
         self._start = RoundStart.after(self._task_inputs, record, outcome)
+        lacks_blob = any(finding.what == "blob" for finding in findings)
         # Stores must keep only the files of the last `horizon_rounds` models, so an older missing file has expired.
-        past = round_.j <= self._head.j - self._task.horizon_rounds and any(lost.what == "blob" for lost in findings)
-        if past:
-            findings = [_EXPIRED if finding.what == "blob" else finding for finding in findings]
+        past = lacks_blob and round_.j <= self._head.j - self._task.horizon_rounds
+        freed_by = self._freed.freed_by(record, records.updates) if lacks_blob and not past else ()
+        if past or freed_by:
+            absence = _EXPIRED if past else Finding("blob", None, f"not kept: freed by {listed(freed_by)}")
+            findings = [absence if finding.what == "blob" else finding for finding in findings]
         return RoundReplay(
             round_.number,
             round_.j,
@@ -204,6 +210,7 @@ class Replay:
             None if isinstance(outcome, Finding) else outcome.model.digest,
             *_split_findings(findings),
             past=past,
+            freed_by=freed_by,
         )
 
     def _check_uncommitted_round(

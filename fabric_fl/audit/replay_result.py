@@ -22,6 +22,7 @@ class RoundReplay:
         dissents: Findings about validators that signed a different result from the committed one, and were outvoted.
         undecided: Checks that the ledger's records are not sufficient to decide.
         past: Whether the round was not recomputed because it is so old that the task no longer keeps its files.
+        freed_by: If the round was not recomputed only because organisations have freed its files, their MSP IDs.
     """
 
     number: int
@@ -32,6 +33,7 @@ class RoundReplay:
     dissents: tuple[Finding, ...] = ()
     undecided: tuple[Finding, ...] = ()
     past: bool = False
+    freed_by: tuple[str, ...] = ()
 
     @property
     def identical(self) -> bool:

@@ -34,7 +34,7 @@ class BlobMissingError(BlobStoreError):
     """The store does not have this blob."""
 
     code = "FL-BLOB-MISSING"
-    remedy = "It may not be published yet, or its horizon has passed; ask the organisation that made it."
+    remedy = "It may not be published yet, or its horizon has passed, or it was freed; ask its author."
 
 
 class BlobCorruptError(BlobStoreError):

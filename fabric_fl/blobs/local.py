@@ -51,6 +51,13 @@ class Directory:
         path = self.root / digest
         return path.is_file() and not path.is_symlink()
 
+    def size(self, digest: str) -> int | None:
+        """Return the bytes of the regular file named by this digest; None if there is none."""
+        with suppress(BlobMissingError), self._translate_read_errors(digest):
+            status = (self.root / digest).lstat()
+            return status.st_size if stat.S_ISREG(status.st_mode) else None
+        return None
+
     def path(self, digest: str, size: int) -> Path:
         """Return the path of a blob after verifying its digest. An unchanged file is hashed only once."""
         path = self.root / digest

@@ -7,6 +7,7 @@ interrupt the transfer that keeps the line busy.
 
 from __future__ import annotations
 
+import hashlib
 import logging
 from collections.abc import Callable
 from contextlib import suppress
@@ -28,6 +29,14 @@ _Result = TypeVar("_Result")
 _log = logging.getLogger(__name__)
 
 
+def note_name(subject: str, msp_id: str) -> str:
+    """Return the file name of an organisation's note on a subject, such as a task's ID for its signs of life.
+
+    Every note has the prefix of the signs of life, because that is all that stores' servers serve besides blobs.
+    """
+    return "alive-" + hashlib.sha256(f"{subject}/{msp_id}".encode()).hexdigest()[:32]
+
+
 class Note:
     """One note in a blob store.
 
@@ -44,9 +53,12 @@ class Note:
         content = self._try(self._read)
         return content if content is not None and len(content) == NOTE_BYTES else None
 
-    def write(self, content: bytes) -> None:
-        """Replace the note atomically with `NOTE_BYTES` bytes, if the store accepts them."""
-        self._try(lambda: self._write(content))
+    def write(self, content: bytes, *, durable: bool = False) -> bool:
+        """Replace the note atomically with `NOTE_BYTES` bytes, and return whether the store has accepted them.
+
+        With `durable`, a directory syncs the note to disk.
+        """
+        return self._try(lambda: self._write(content, durable=durable)) is not None
 
     def delete(self) -> None:
         """Delete the note, if it exists and the store allows it."""
@@ -65,16 +77,17 @@ class Note:
         with filesystem.open(path, "rb", block_size=0, size=NOTE_BYTES, headers=headers) as stream:
             return bytes(stream.read(NOTE_BYTES))
 
-    def _write(self, content: bytes) -> None:
-        """Replace the note's file, with the same permissions as a blob."""
+    def _write(self, content: bytes, *, durable: bool) -> int:
+        """Replace the note's file, with the same permissions as a blob, and return its size."""
         if isinstance(self._place, Directory):
             file = self._place.root / self._name
             file.parent.mkdir(parents=True, exist_ok=True)
-            write_atomically(file, content, mode=MODE)
+            write_atomically(file, content, mode=MODE, durable=durable)
             with suppress(OSError):  # The umask may have removed the group's right to read.
                 file.chmod(MODE)
         else:
             self._place._pipe(*self._remote_file(self._place), content)
+        return len(content)
 
     def _delete(self) -> None:
         if isinstance(self._place, Directory):

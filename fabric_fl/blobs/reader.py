@@ -83,6 +83,14 @@ class BlobReader:
         store = self._others.get(source)
         return store is not None and not store.is_directory
 
+    def store_of(self, msp_id: str) -> BlobStore | None:
+        """Return an organisation's store, which may be this one's own; None if it is not configured."""
+        return self._own if msp_id == self._msp_id else self._others.get(msp_id)
+
+    def sharers(self) -> list[str]:
+        """Return the other organisations that write to this one's store, in which nothing may then be deleted."""
+        return [other for other, store in self._others.items() if other != self._msp_id and store.is_same(self._own)]
+
     def unknown(self, organisations: Iterable[str]) -> tuple[str, ...]:
         """Return the MSP IDs, among those given, of other organisations whose blob store is not configured."""
         if not self._msp_id:

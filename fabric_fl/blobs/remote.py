@@ -120,6 +120,12 @@ class Remote:
             return False
         return True
 
+    def size(self, digest: str) -> int | None:
+        """Return the bytes of the file under this digest, or 0 if the store does not say; None if it has none."""
+        if not self.has(digest):  # For a missing object, a bucket's driver would try to list the bucket.
+            return None
+        return int(self._read(lambda filesystem, path: filesystem.info(path), digest).get("size") or 0)
+
     def path(self, digest: str, size: int) -> Path:
         """Return the path of a verified local copy of a blob, downloading it if the copy is missing or damaged.
 

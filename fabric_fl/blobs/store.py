@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import partial
@@ -47,6 +47,9 @@ class BlobStore:
 
     Writes are atomic, and `path` and `read` verify a blob's digest before they return it.
 
+    Attributes:
+        operator: If this is a guest's share of another member's store, that member's MSP ID; otherwise None.
+
     Args:
         url: A directory, or a URL.
         cache: Directory for local copies of a remote store's blobs. Default: a temporary directory that is deleted with
@@ -66,7 +69,8 @@ class BlobStore:
         tls: Callable[[], ssl.SSLContext] | None = None,
         **options: Any,
     ) -> None:
-        local = _LOCAL.fullmatch(str(url))
+        local, share = _LOCAL.fullmatch(str(url)), GUEST_URL.fullmatch(str(url))
+        self.operator = None if share is None else share["operator"]
         if local or "://" not in str(url):
             root = Path(local[1] if local else url)
             self._location, self._server = str(root.resolve()), ""
@@ -82,7 +86,7 @@ class BlobStore:
                 from fabric_fl.blobs.operator_store import OperatorStore
                 from fabric_fl.blobs.web_server import WebServer
 
-                web = OperatorStore if GUEST_URL.fullmatch(str(url)) else WebServer
+                web = OperatorStore if share else WebServer
                 self._place = web(str(url), cache, scratch, options, tls)
             else:
                 self._place = (Remote if driver_of(str(url)) is None else Bucket)(str(url), cache, scratch, options)
@@ -211,6 +215,18 @@ class BlobStore:
             BlobUnreachableError: The store does not answer.
         """
         return self._place.has(_require_digest(digest))
+
+    def size(self, digest: str) -> int | None:
+        """Return the bytes of the file under this digest, without reading it; None if the store has none.
+
+        Raises:
+            BlobUnreachableError: The store does not answer.
+        """
+        return self._place.size(_require_digest(digest))
+
+    def chunks(self, digest: str, size: int) -> Generator[bytes]:
+        """Yield a blob's bytes from its start, without verifying them or keeping a copy. It raises as `path` does."""
+        yield from self._place.chunks(_require_digest(digest), size)
 
     def path(self, digest: str, size: int) -> Path:
         """Return the path of a verified local file that holds the blob, downloading it if necessary.

@@ -47,7 +47,7 @@ _COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}
         "consortium": ("fabric_fl.cli.consortium:consortium", "Admit members and vote on motions."),
         "orderer": ("fabric_fl.cli.site.orderer:orderer", "Add, hand over and rejoin orderers."),
         "channel": ("fabric_fl.cli.channel:channel", "Propose changes to the channel's certificates and addresses."),
-        "store": ("fabric_fl.cli.store:store", "Move and serve your organisation's blob store."),
+        "store": ("fabric_fl.cli.store:store", "Move, serve and free your organisation's blob store."),
         "enroll": ("fabric_fl.cli.enroll:enroll", "Get a certificate from a Fabric CA."),
         "doctor": ("fabric_fl.cli.doctor:doctor", "Diagnose a network and suggest fixes."),
     },

@@ -62,7 +62,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
     """Recompute every round of TASK from the ledger and the blob stores.
 
     The exit code is 1 if a committed result is wrong. It is 3 if nothing is known to be wrong, but blobs within the
-    task's horizon are missing, or nothing has been committed. It is 4 if the audit could not be made. Outvoted
+    task's horizon are missing or freed, or nothing has been committed. It is 4 if the audit could not be made. Outvoted
     validators are listed, and do not change the exit code.
     """
     from fabric_fl.audit import replay_task

@@ -42,23 +42,33 @@ def doctor(home: Path, profile: Path | None, out: Output) -> None:
 
 def _check_json(check: Check) -> dict[str, object]:
     warnings = {"warnings": list(map(vars, check.warnings))} if check.warnings else {}
-    return {"check": check.name, "findings": list(map(vars, check.findings)), **warnings}
+    notes = {"notes": list(check.notes)} if check.notes else {}
+    return {"check": check.name, "findings": list(map(vars, check.findings)), **warnings, **notes}
 
 
 def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
     from fabric_fl.network.directory import Home
     from fabric_fl.network.doctor import examine, examine_channel
+    from fabric_fl.network.doctor.ended_tasks import largest_tasks
+    from fabric_fl.network.plan import load
 
     source = click.get_current_context().get_parameter_source
-    if profile is None or source("home") is ParameterSource.COMMANDLINE:
-        return examine(home)
-    around = Home.containing(profile)
-    return examine(around.root) if around else examine_channel(profile)
+    if profile is not None and source("home") is not ParameterSource.COMMANDLINE:
+        if (around := Home.containing(profile)) is None:
+            yield from examine_channel(profile)
+            yield from largest_tasks([profile])
+            return
+        home = around.root
+    yield from examine(home)
+    place = Home.at(home)
+    yield from largest_tasks(place.organisation(member.name) for member in load(place).members)
 
 
 def _print_check_result(check: Check) -> None:
     if not (check.findings or check.warnings):
         click.echo(f"ok       {check.name}")
+    for note in check.notes:
+        click.echo(f"         {with_runnable(note)}")
     for word, findings in (("problem", check.findings), ("warning", check.warnings)):
         for finding in findings:
             click.echo(f"{word}  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")

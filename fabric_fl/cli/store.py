@@ -1,24 +1,89 @@
-"""`fabric-fl store`: move and serve the store from which the other members read your organisation's blobs."""
+"""`fabric-fl store`: move, serve and free the store from which the other members read your organisation's blobs."""
 
 from __future__ import annotations
 
+import dataclasses
 import logging
 import re
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl._text import count_of, listed
 from fabric_fl.cli.support.ending import exit_before_threads
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
+
+if TYPE_CHECKING:
+    from fabric_fl.jobs.freeing import TaskFiles
 
 _FILE = click.Path(path_type=Path, dir_okay=False, exists=True)
 
 
 @click.group(cls=Group)
 def store() -> None:
-    """Move and serve your organisation's blob store."""
+    """Move, serve and free your organisation's blob store."""
+
+
+@store.command()
+@click.argument("tasks", nargs=-1, metavar="[TASK]...")
+@click.option("--all", "everything", is_flag=True, help="Free every ended task that can be freed.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@with_profile
+@with_output
+def free(tasks: tuple[str, ...], everything: bool, yes: bool, profile: Path, out: Output) -> None:
+    """Show what ended tasks take in your store and private folder; with TASK or --all, free it.
+
+    Freeing deletes a task's updates and intermediate models. Its first, best and last model stay, and so do all models
+    of an analysis. Once the others have freed it too, nobody can recompute its rounds: run `audit export` first.
+    """
+    from fabric_fl.jobs.freeing import EndedTasks
+    from fabric_fl.reporting.validators import format_bytes
+    from hlf.profile import ConnectionProfile
+
+    if tasks and everything:
+        raise click.UsageError("TASK and --all both choose the tasks: give one of them.")
+    with open_session(profile) as session:
+        ended = EndedTasks(session.ledger, ConnectionProfile.load(profile).participant)
+        if not (tasks or everything):
+            _show_ended_tasks(ended.measure(), out)
+            return
+        chosen = [ended.require_freeable(task) for task in dict.fromkeys(tasks)] or ended.measure()
+        names = [files.task for files in chosen if files.freeable or tasks]
+        for files in (files for files in chosen if files.obstacle):
+            click.echo(f"{files.task} stays: {files.obstacle}.", err=True)
+        if (size := sum(files.freeable for files in chosen)) and not yes:
+            click.confirm(
+                f"This deletes {format_bytes(size)} of {listed(names) if tasks else count_of(len(names), 'task')}. "
+                "Once the others have done the same, nobody can recompute those rounds. Continue?",
+                abort=True,
+                err=True,
+            )
+        freed = [ended.free(name) for name in names]
+    lines = [f"Freed {format_bytes(files.freeable)} of {files.task}; {_kept_models(files)} stay." for files in freed]
+    out.text("\n".join(lines) or "There is nothing to free.", list(map(dataclasses.asdict, freed)))
+
+
+def _show_ended_tasks(measured: list[TaskFiles], out: Output) -> None:
+    from fabric_fl.reporting.validators import format_bytes
+
+    rows = [
+        (
+            files.task,
+            *map(format_bytes, (files.store, files.private, files.freeable)),
+            f"everything: {files.obstacle}" if files.obstacle else _kept_models(files),
+        )
+        for files in measured
+    ]
+    out.table(("TASK", "STORE", "PRIVATE", "CAN BE FREED", "WHAT STAYS"), rows, list(map(dataclasses.asdict, measured)))
+    if size := sum(files.freeable for files in measured):
+        click.echo(f"Nothing was deleted. To free {format_bytes(size)}, add --all, or name single tasks.", err=True)
+
+
+def _kept_models(files: TaskFiles) -> str:
+    return "all models" if files.kept is None or len(files.kept) == 1 else f"models {listed([*map(str, files.kept)])}"
 
 
 @store.command()

@@ -198,7 +198,7 @@ class OrganisationContext:
 
     def shares_store(self) -> bool:
         """Return whether another organisation uses the same blob store, in which case nothing may be deleted."""
-        owners = [other for other, store in self.others.items() if other != self.msp_id and store.is_same(self.store)]
+        owners = self.reader.sharers()
         if owners and owners != self._sharers:
             self._sharers = owners
             logger.warning("%s is the store of %s as well: nothing is deleted there", self.store, ", ".join(owners))

@@ -336,10 +336,14 @@ class Journal:
         """Store the list of the models that the task keeps after its end."""
         _write_json_object(self._folder / _KEPT, fields)
 
+    def round_folders(self) -> dict[int, Path]:
+        """Return the rounds' existing folders, by the rounds' numbers."""
+        return {int(folder.name): folder for folder in sorted(self._folder.glob("[0-9]" * 8))}
+
     def forget_rounds(self, last: int, but: Collection[int]) -> None:
         """Delete the folders of rounds up to and including `last`, except those in `but`."""
-        for folder in self._folder.glob("[0-9]" * 8):
-            if int(folder.name) <= last and int(folder.name) not in but:
+        for number, folder in self.round_folders().items():
+            if number <= last and number not in but:
                 with writing(folder):
                     shutil.rmtree(folder)
 

@@ -36,6 +36,9 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
 from fl_chaincode.records import Model
 
+FOLDER = "scaffold"
+"""Holds the stored corrections, in the task's part of the private folder."""
+
 
 @dataclass(frozen=True)
 class _State:
@@ -67,7 +70,7 @@ class Scaffold:
 
     def __init__(self, context: JobContext) -> None:
         self._context = context
-        self._stored = LocalState(context.private / context.task.id / "scaffold")
+        self._stored = LocalState(context.private / context.task.id / FOLDER)
         self._is_first_rule = context.task.training.v is None
         self._started: _State | None = None  # with which the newest training began
         self._caught_up = 0

@@ -7,7 +7,6 @@ not agree. All requests run in background threads.
 
 from __future__ import annotations
 
-import hashlib
 import math
 import secrets
 import threading
@@ -18,7 +17,7 @@ from types import TracebackType
 from typing import Self
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.blobs.notes import NOTE_BYTES, Note
+from fabric_fl.blobs.notes import NOTE_BYTES, Note, note_name
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.tasks.taskfields import has_deadline
@@ -44,11 +43,6 @@ _running: set[SignOfLife] = set()
 def interval_s(task: Task) -> float:
     """Return the seconds between two signs of life, of which several must fit into the task's `patience_s`."""
     return min(INTERVAL_S, task.patience_s / 4)
-
-
-def note_name(task: str, msp_id: str) -> str:
-    """Return the name of the file with an organisation's signs of life in a task."""
-    return "alive-" + hashlib.sha256(f"{task}/{msp_id}".encode()).hexdigest()[:32]
 
 
 class SignOfLife:

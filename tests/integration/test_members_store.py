@@ -8,19 +8,15 @@ from __future__ import annotations
 import hashlib
 import http.client
 import http.server
-import json
 import os
-import socket
 import ssl
-import subprocess
-import sys
 import threading
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from served_store import MB, QUOTA, SHARE, serving
 from waiting import wait_for
 
 from bench.lines import Line, relay
@@ -32,65 +28,12 @@ from fabric_fl.network.doctor.finding import Weakness
 from fabric_fl.network.doctor.stores import check_encryption, check_published
 from fabric_fl.testing import Network
 from hlf.devnet.identity import Organization
-from hlf.osutil.ports import free_ports
-from hlf.profile import ConnectionProfile
-
-MB = 2**20
-QUOTA = 40 * MB
-SHARE = "/Org2MSP/guests/Org3MSP"
-
-
-class Served:
-    def __init__(self, network, folder):
-        self.network, self.log, (self.port,) = network, folder / "store.log", free_ports(1)
-        self.url = f"https://localhost:{self.port}"
-        self.blobs = Path(self.settings("org2").store)
-        self.blobs.mkdir(exist_ok=True)
-        (folder / "guests.json").write_text(json.dumps({"Org3MSP": QUOTA}))
-        tls = next(network.organization("org2").parent.rglob("organizations/org2/tls"))
-        options = ["--listen", f"127.0.0.1:{self.port}", "--guests", folder / "guests.json"]
-        options += ["--tls-cert", tls / "server.crt", "--tls-key", tls / "server.key"]
-        command = [sys.executable, "-m", "fabric_fl.cli", "store", "serve", "--profile", network.organization("org2")]
-        with self.log.open("w") as log:
-            self.process = subprocess.Popen([*command, *options], stderr=log)
-
-    def is_listening(self):
-        assert self.process.poll() is None, self.log.read_text()
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", self.port)) == 0
-
-    def settings(self, name, **changes):
-        return replace(ConnectionProfile.load(self.network.organization(name)).participant, **changes)
-
-    def add(self, content):
-        return BlobStore(self.blobs).put(content).digest
-
-    def ask(self, msp, method, path, body=None, **headers):
-        """Return the status and body that a plain HTTPS client gets, with the certificate in an MSP folder."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        if msp is not None:
-            folder = self.network.organization(msp) / "msp" if isinstance(msp, str) else msp
-            context.load_cert_chain(next(folder.glob("signcerts/*")), next(folder.glob("keystore/*")))
-        connection = http.client.HTTPSConnection("localhost", self.port, context=context, timeout=60)
-        try:
-            connection.request(method, path, body, {name.replace("_", "-"): text for name, text in headers.items()})
-            with connection.getresponse() as response:
-                return response.status, response.read()
-        finally:
-            connection.close()
 
 
 @pytest.fixture(scope="module")
 def served(tmp_path_factory):
-    with Network(3) as network:
-        started = Served(network, tmp_path_factory.mktemp("store"))
-        try:
-            wait_for(started.is_listening, 60)
-            yield started
-        finally:
-            started.process.terminate()
-            started.process.wait()
+    with Network(3) as network, serving(network, tmp_path_factory.mktemp("store")) as started:
+        yield started
 
 
 @pytest.fixture

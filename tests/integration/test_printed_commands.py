@@ -45,7 +45,7 @@ NOT_RUN = {
     r"fabric-fl example": "takes minutes, and has tests of its own",
     r"fabric-fl (masks rehearse|join|.* --wait)": "needs all members at the same moment",
     r"fabric-fl consortium (agree|dismiss|follow)": "needs all members at the same moment",
-    r"fabric-fl (participant (revoke|withdraw)|consortium leave)": "takes back what other commands need",
+    r"fabric-fl (participant (revoke|withdraw)|consortium leave|store free \w)": "takes back what other commands need",
     r"fabric-fl approval (ask|paper|show)": "needs somebody who approves",
     r"fabric-fl task draft (TABLE|.* --profile hospital)": "begins with files that are here already",
     r".*\b(ORDER|OFFER)\b|fabric-fl (orders place Org2MSP|market offer 40) ": "needs tokens, and both sides of a trade",

@@ -69,6 +69,7 @@ def serve(
     It has agreed if an approver has approved the task, or if a rule in the assignments names the task's creator and
     accepts its privacy. `fabric-fl docs participant` describes the file.
     """
+    from fabric_fl.jobs.standing.freeing_timer import start_freeing
     from fabric_fl.jobs.standing.participant import StandingParticipant
     from fabric_fl.network.consortium import Address
     from fabric_fl.network.directory import Home
@@ -90,6 +91,7 @@ def serve(
             from fabric_fl.network.site.following import start_following
 
             start_following(profile, home.root)
+        start_freeing(profile)
         participant.serve()
     click.echo("Stopped, with all its jobs. Nothing is lost: the same command continues them.", err=True)
     exit_before_threads()

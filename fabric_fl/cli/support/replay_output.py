@@ -1,15 +1,18 @@
 """Format the result of `fabric-fl audit TASK`, and choose its exit status.
 
 An audit recomputes each round from its blobs, the model and update files kept off the ledger. A finding of the kind
-"blob" means that one is unavailable. That is expected in a round that is `past` the retention period (horizon).
+"blob" means that one is unavailable. That is expected in a round that is `past` the retention period (horizon), and
+in one whose files were freed.
 """
 
 from __future__ import annotations
 
 import dataclasses
 from collections.abc import Iterator
+from itertools import groupby
 from typing import Any
 
+from fabric_fl._text import listed
 from fabric_fl.audit import RoundReplay, TaskReplay, UncommittedRound
 from fabric_fl.audit.replay_result import DIFFERS, NOT_RECOMPUTED
 from fabric_fl.reporting.caveat import NOT_PROVEN
@@ -22,11 +25,13 @@ def status(replay: TaskReplay) -> int:
     """Return an audit's exit status: 0 if it reproduced all results, 1 if one differs, 3 if it could not check them.
 
     Rounds whose files are past the task's retention period are ignored, provided that other rounds were recomputed.
+    Freed rounds are not: all organisations agreed to that period, but each frees files on its own.
     """
     if (
         replay.outcome == NOT_RECOMPUTED
         and any(round_.recomputed for round_ in replay.rounds)
         and not _lost_rounds(replay)
+        and not _freed_rounds(replay)
     ):
         return 0
     return _STATUS.get(replay.outcome, 0)
@@ -54,7 +59,7 @@ def replay_json(replay: TaskReplay) -> dict[str, Any]:
         "identical": replay.identical,
         "outcome": replay.outcome,
         "first": first_difference(replay),
-        "not_recomputed": [*_expired_rounds(replay), *_lost_rounds(replay)],
+        "not_recomputed": sorted([*_expired_rounds(replay), *_freed_rounds(replay), *_lost_rounds(replay)]),
         "rounds": [
             {**dataclasses.asdict(replayed), "identical": replayed.identical, "outcome": replayed.outcome}
             for replayed in replay.rounds
@@ -82,6 +87,9 @@ def sentences(replay: TaskReplay) -> Iterator[str]:
     if past:
         rounds = f"round {past[0]}" if len(past) == 1 else f"{len(past)} rounds, the last of them round {past[-1]},"
         yield f"past the task's horizon: the updates of {rounds} are not kept any more"
+    for names in dict.fromkeys(round_.freed_by for round_ in replay.rounds if round_.freed_by):
+        rounds = _ranges([round_.number for round_ in replay.rounds if round_.freed_by == names])
+        yield f"not kept: {listed(names)} freed the files of {rounds} after the task's end"
     if not replay.rounds:
         yield f"no round of {replay.task} has been committed: there is no model to recompute"
 
@@ -94,7 +102,7 @@ def verdict(replay: TaskReplay) -> str:
     if not count:
         return "Verdict: there is nothing to verify yet."
     if replay.outcome == NOT_RECOMPUTED:
-        done = count - len(_lost_rounds(replay)) - len(_expired_rounds(replay))
+        done = count - len(_lost_rounds(replay)) - len(_expired_rounds(replay)) - len(_freed_rounds(replay))
         if status(replay) == 0:
             kept = "the one round" if done == 1 else f"each of the {done} rounds"
             same = f"{kept} whose updates are kept gives the same model, to the last bit"
@@ -120,7 +128,19 @@ def first_difference(replay: TaskReplay) -> str | None:
 def _lost_rounds(replay: TaskReplay) -> list[int]:
     """Return the numbers of the rounds that lack a model or update file, although it should still be retained."""
     lacking = [round_ for round_ in replay.rounds if any(finding.what == "blob" for finding in round_.findings)]
-    return [round_.number for round_ in lacking if not round_.past]
+    return [round_.number for round_ in lacking if not (round_.past or round_.freed_by)]
+
+
+def _freed_rounds(replay: TaskReplay) -> list[int]:
+    """Return the numbers of the rounds that an audit could not recompute because their files were freed."""
+    return [round_.number for round_ in replay.rounds if round_.freed_by]
+
+
+def _ranges(numbers: list[int]) -> str:
+    """Format ascending numbers of rounds as a phrase, such as "round 3" or "rounds 1 to 4 and 6"."""
+    runs = [[number for _, number in run] for _, run in groupby(enumerate(numbers), lambda pair: pair[1] - pair[0])]
+    parts = [str(run[0]) if len(run) == 1 else f"{run[0]} to {run[-1]}" for run in runs]
+    return f"round{'s' if len(numbers) > 1 else ''} {listed(parts)}"
 
 
 def _expired_rounds(replay: TaskReplay) -> list[int]:

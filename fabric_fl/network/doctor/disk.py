@@ -58,7 +58,8 @@ def check_disk_space(
         if percent >= _FULL_PERCENT:
             finding = Finding(
                 f"the disk of {shown(place)} is {percent}% full: {free / 1e6:,.0f} MB are left",
-                "Free some space: a full disk stops the ledger, and every job that writes there.",
+                "Free some space, such as with `fabric-fl store free`: a full disk stops the ledger, and every job "
+                "that writes there.",
             )
             findings.setdefault(place.stat().st_dev, finding)
     return list(findings.values())

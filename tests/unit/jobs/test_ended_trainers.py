@@ -3,7 +3,7 @@
 from organisations import ORGANISATIONS, TASK
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.jobs.signs_of_life import note_name
+from fabric_fl.blobs.notes import note_name
 from fabric_fl.learning.task_config import config_text
 from fabric_fl.tasks.notices import APP_DIGEST
 

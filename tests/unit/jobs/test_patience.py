@@ -12,9 +12,10 @@ from clock import Clock
 from waiting import wait_for
 
 from fabric_fl.blobs import BlobStore, Progress
+from fabric_fl.blobs.notes import note_name
 from fabric_fl.jobs import signs_of_life
 from fabric_fl.jobs.patience import Patience
-from fabric_fl.jobs.signs_of_life import Lookout, SignOfLife, WatchedMember, note_name
+from fabric_fl.jobs.signs_of_life import Lookout, SignOfLife, WatchedMember
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.tasks.taskfields import FIELDS
 

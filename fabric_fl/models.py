@@ -83,13 +83,13 @@ class CommittedModels:
         self._layout: Layout | None = None
 
     def record(self, number: int) -> Model:
-        """Return the ledger's record of a model. Records never change, so they are cached.
+        """Return the ledger's record of a model, without marks of revoked data. It never changes, and is cached.
 
         Raises:
             LedgerRefused: there is no such model.
         """
         if number not in self._records:
-            self.cache_record(self._ledger.model(self._task.id, number))
+            self.cache_record(self._ledger.unmarked().model(self._task.id, number))
         return self._records[number]
 
     def cache_record(self, record: Model) -> None:

@@ -140,7 +140,7 @@ class _Ledger:
             return self.totals.of(Merit, self._task.trainers).values()
         return [Masking(self._task.id, member, "", count) for member, count in self._examples.items()]
 
-    def tasks(self) -> list[Task]:
+    def tasks(self, **_options: str) -> list[Task]:
         return [self._task]
 
 

@@ -52,7 +52,7 @@ def describe(functions: Mapping[str, Query | Write]) -> dict[str, Any]:
 
 def _describe_function(name: str, entry: Query | Write, components: dict[str, Schema]) -> dict[str, Any]:
     """Return one contract function's entry in fl:Describe: parameters, return type and access conditions."""
-    required_count = len(entry.arguments) - (entry.optional if isinstance(entry, Write) else 0)
+    required_count = len(entry.arguments) - entry.optional
     parameters = [
         {
             "name": argument,

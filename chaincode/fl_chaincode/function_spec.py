@@ -15,11 +15,13 @@ class Query:
         rule: the implementation, which gets the state and the decoded arguments and returns the response.
         arguments: the name and decoder of each argument, in order.
         caller: whether the implementation also gets the `Caller`, after the state.
+        optional: how many of the last arguments may be left out.
     """
 
     rule: Callable[..., Any]
     arguments: Mapping[str, Decoder]
     caller: bool = False
+    optional: int = 0
 
 
 @dataclass(frozen=True)

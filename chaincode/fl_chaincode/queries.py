@@ -23,18 +23,20 @@ from fl_chaincode.state import Reader, key_range
 
 MAX_PAGE = 1000  # records
 MAX_COMPARED = 10_000  # records that one page may look at
+MAX_CONTAINED = 200  # characters
 LOWEST_CHARACTER = "\x01"  # sorts before every character of a key
 _FILTERABLE_TYPES = (str, int, str | None, int | None)  # kinds of fields that can be compared
 
 
 @dataclass(frozen=True)
 class PageRequest:
-    """The argument of records:Page: ``{"kind","size","where":{field:value}?,"bookmark"?}``."""
+    """The argument of records:Page: ``{"kind","size","where":{field:value}?,"bookmark"?,"containing"?}``."""
 
     kind: str
     where: Mapping[str, str | int]
     size: int
     bookmark: str | None
+    containing: str = ""
 
 
 @dataclass(frozen=True)
@@ -54,6 +56,7 @@ def page_request(what: str, text: str) -> PageRequest:
             where=fields.mapping("where", args.name, args.word) if "where" in fields else {},
             size=fields.integer("size", 1, MAX_PAGE),
             bookmark=fields.take("bookmark", args.ledger_key) if "bookmark" in fields else None,
+            containing=fields.take("containing", args.line(MAX_CONTAINED)) if "containing" in fields else "",
         )
 
 
@@ -80,12 +83,13 @@ def read(state: Reader, key: str) -> Any:
 def page(state: Reader, request: PageRequest) -> RecordPage:
     """Return up to `size` records of a kind, with their keys, and the bookmark of the next page, null after the last.
 
-    `where` names fields and the values that they must have.
+    `where` names fields and the values that they must have. `containing` is a text that their stored JSON must contain,
+    which is much quicker to compare.
     """
     kind = KINDS[request.kind]
     _check_fields(kind, request.where)
     if not kind.KEY:  # A kind without key fields, such as the consortium, has at most one record.
-        only = state.get(kind)
+        only = state.get(kind) if request.containing.encode() in (state.value(kind.key_of()) or b"") else None
         records: list[KeyedRecord] = (
             [{"key": kind.key_of(), "record": only}] if only and _record_matches_filters(only, request.where) else []
         )
@@ -134,12 +138,14 @@ def _collect_page(
 ) -> tuple[list[KeyedRecord], str | None]:
     """Scan a key range for one page of records that match the filters; return them and the next page's key."""
     records: list[KeyedRecord] = []
-    compared = 0
+    compared, text = 0, request.containing.encode()
     with closing(state.scan_from(start, end)) as entries:
         for key, data in entries:
             if len(records) == request.size or compared == MAX_COMPARED:
                 return records, key
             compared += 1
+            if text not in data:
+                continue
             record = kind.decode(data)
             if isinstance(record, Participant):
                 record = participants.with_profile(state, record)

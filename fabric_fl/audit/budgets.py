@@ -23,7 +23,7 @@ def check_budgets(ledger: FLLedger, task: Task) -> Iterator[Finding]:
         return
     before = _trainer_privacy_budgets(ledger, task)
     costs: dict[str, tuple[int, ...]] = {}
-    for noisy in ledger.tasks():
+    for noisy in ledger.tasks(hint=f'"purpose":"{task.purpose}"'):
         if noisy.purpose == task.purpose and noisy.privacy is not None:
             require_understood(noisy, f"the privacy budgets for {task.purpose} cannot be checked")
             for trainer, times in _charge_counts(ledger, noisy).items():

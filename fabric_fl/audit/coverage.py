@@ -84,7 +84,7 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
     try:
         ledger.task(task)  # raises for an unknown task, which `rounds` does not
         committed = [(round_.number, round_.j) for round_ in ledger.rounds(task) if round_.status == COMMITTED]
-        models |= {number: ledger.model(task, j).digest for number, j in committed}
+        models |= {number: ledger.unmarked().model(task, j).digest for number, j in committed}
         if about["blobs"]:
             replay = Replay(ledger, reader, task, directory, is_executed=True)
             for replayed in replay.rounds():

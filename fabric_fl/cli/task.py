@@ -230,7 +230,7 @@ def list_(profile: Path, out: Output) -> None:
     with open_session(profile, is_tolerant=True) as session:
         tasks = session.ledger.tasks()
         newer = [task for task in tasks if isinstance(task, NewerTask)]
-        statuses = [session.ledger.status(task.id) for task in tasks]
+        statuses = [session.ledger.unmarked().status(task.id) for task in tasks]
         with_models = [status.task.id for status in statuses if status.head.j]
         diverging = {name for name in with_models if diverges(session.ledger.scores(name))}
         known = {status.task.id for status in statuses}

@@ -82,7 +82,7 @@ class OtherTasks:
         Raises:
             LedgerFormatError: Only a newer version can read such a task's records.
         """
-        running = {head.task for head in ledger.tolerant().records(Head, {"status": RUNNING})}
+        running = {head.task for head in ledger.tolerant().running_heads()}
         for name in sorted({*running, *self._running, *tasks_with_folders(self._private)} - self._done):
             # A stored file is outdated if the task runs again, on a ledger that was restored from a backup.
             stored = None if name in running else stored_kept_models(self._private, name)

@@ -66,7 +66,8 @@ def masked_tasks(ledger: FLLedger) -> list[Task]:
     This omits tasks that were cancelled before their first round, and those that publish no such sums.
     """
     unopened = unopened_tasks(ledger, CANCELLED)
-    return [task for task in ledger.tasks() if task.masking is not None and _has_sums(task) and task.id not in unopened]
+    masked = ledger.tasks(hint='"masking":{')
+    return [task for task in masked if task.masking is not None and _has_sums(task) and task.id not in unopened]
 
 
 def _has_sums(task: Task) -> bool:
@@ -76,7 +77,8 @@ def _has_sums(task: Task) -> bool:
 
 def unopened_tasks(ledger: FLLedger, status: str) -> frozenset[str]:
     """Return the IDs of the tasks with this status that have not selected a trainer yet, and so published no sum."""
-    first = [head.task for head in ledger.records(Head, {"status": status}) if (head.round, head.j) == (1, 0)]
+    heads = ledger.records(Head, {"status": status}, hint=status)
+    first = [head.task for head in heads if (head.round, head.j) == (1, 0)]
     return frozenset(task for task in first if not ledger.round(task, 1).selected)
 
 

@@ -65,7 +65,8 @@ class MaskedTasks:
         joined = ledger.records(Masking)
         self.weights: Weights = {(record.task, record.participant): record.num_examples for record in joined}
         self.tables = TableVersions.of(joined)
-        self._models: dict[str, frozenset[str]] = {}
+        self._models: dict[str, frozenset[str]] = {}  # digests by task
+        self._holders: dict[str, frozenset[str]] = {}  # tasks by digest
 
     @classmethod
     def begun(cls, ledger: FLLedger, same_populations: Collection[str] = ()) -> Self:
@@ -216,11 +217,21 @@ class MaskedTasks:
             family |= {other.id for other in analyses if may_share_people(task, other, self._same_populations)}
             left = [other for other in left if not _is_analysis(other)]  # All share an all-zero initial model.
         known = self._model_digests(task) if left else frozenset()
+        if len(known) == 1 and self._tasks_with_model(*known).isdisjoint(other.id for other in left):
+            left = []  # The task starts from new weights, so no other task's models need to be read.
         while more := [other for other in left if known & self._model_digests(other)]:
             left = [other for other in left if other not in more]
             family |= {other.id for other in more}
             known = known.union(*map(self._model_digests, more))
         return [other for other in self.tasks if other.id in family - {task.id}]
+
+    def _tasks_with_model(self, digest: str) -> frozenset[str]:
+        """Return the IDs of the tasks that have a model with this digest, also if they are not on the ledger yet."""
+        if digest not in self._holders:
+            starting = (task.id for task in self.tasks if task.model.initial == digest)
+            stored = (model.task for model in self._ledger.tolerant().models_with_digest(digest))
+            self._holders[digest] = frozenset((*starting, *stored))
+        return self._holders[digest]
 
     def _model_digests(self, task: Task) -> frozenset[str]:
         if task not in self.tasks:

@@ -22,6 +22,7 @@ from fl_chaincode.records import (
     Charge,
     Consortium,
     Declaration,
+    Declared,
     Dismissal,
     Motion,
     Participant,
@@ -250,6 +251,16 @@ class MemberCalls(ContractCalls):
     def declaration(self, msp_id: str, purpose: str, number: int) -> Declaration:
         """Return one of an organisation's declarations of its training data, by purpose and number."""
         return self._read(Declaration, "declarations:Read", msp_id, purpose, number)
+
+    def newest_declaration(self, msp_id: str, purpose: str) -> Declaration | None:
+        """Return the declaration that counts for an organisation and a purpose; None if it has made none."""
+        try:
+            newest = self._read(Declared, "records:Read", Declared.key_of(msp_id, purpose))
+        except LedgerRefused as refusal:
+            if refusal.code != "FL-RECORD-UNKNOWN":
+                raise
+            return None
+        return self.declaration(msp_id, purpose, newest.number)
 
     def declarations(self, msp_id: str) -> tuple[Declaration, ...]:
         """Return all declarations that an organisation has made of its training data."""

@@ -22,7 +22,7 @@ def population_in(task: Task) -> Population | None:
 def populations_on(ledger: FLLedger) -> list[Population]:
     """Return the distinct populations of people that the ledger's tasks analyse, sorted by name."""
     named: dict[str, Population] = {}
-    for population in filter(None, map(population_in, ledger.tasks())):
+    for population in filter(None, map(population_in, ledger.tasks(hint="population"))):
         named.setdefault(population.id, population)
     return sorted(named.values(), key=lambda population: population.name.casefold())
 

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Generic
 
 from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, R, decoded, parsed
 from fl_chaincode.codec import Record
+from fl_chaincode.queries import MAX_CONTAINED
 from fl_chaincode.records import Task
 from hlf.gateway.errors import EvaluateError
 
@@ -67,38 +69,51 @@ class RecordCalls(ContractCalls):
         Pass the returned page's `bookmark` to get the next page. Only a bookmark of None marks the last page: an
         earlier page can also hold fewer than `size` records.
         """
+        return parsed(partial(self._parse_page, kind), self._page(kind, where, size, bookmark))
 
-        def read(value: Any) -> RecordPage[R]:
-            records = tuple(self._from_json(kind, entry["record"]) for entry in value["records"])
-            return RecordPage(records, value["bookmark"])
-
-        return parsed(read, self._page(kind, where, size, bookmark))
+    def _parse_page(self, kind: type[R], value: Any) -> RecordPage[R]:
+        records = tuple(self._from_json(kind, entry["record"]) for entry in value["records"])
+        return RecordPage(records, value["bookmark"])
 
     def _page(
-        self, kind: type[Record], where: Mapping[str, str | int] | None, size: int, bookmark: str | None
+        self,
+        kind: type[Record],
+        where: Mapping[str, str | int] | None,
+        size: int,
+        bookmark: str | None,
+        hint: str = "",
     ) -> bytes:
         query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
-        return self._evaluate("records:Page", query | ({"bookmark": bookmark} if bookmark is not None else {}))
+        query |= {"bookmark": bookmark} if bookmark is not None else {}
+        ask = partial(self._evaluate, "records:Page")
+        if not hint or not hint.isprintable():
+            return ask(query)
+        narrow = query | {"containing": hint[:MAX_CONTAINED]}
+        return self._newest_accepted("records:Page", partial(ask, narrow), partial(ask, query))
 
     def records(
-        self, kind: type[R], where: Mapping[str, str | int] | None = None, *, page_size: int = PAGE
+        self, kind: type[R], where: Mapping[str, str | int] | None = None, *, page_size: int = PAGE, hint: str = ""
     ) -> Iterator[R]:
-        """Yield all records of a kind whose fields have these values, page after page."""
+        """Yield all records of a kind whose fields have these values, page after page.
+
+        `hint` is a text that the stored JSON of each wanted record contains. The contract then skips other records
+        without decoding or sending them. An older contract ignores the hint, so check the records that you get.
+        """
         bookmark: str | None = None
         while True:
-            page = self.page(kind, where, size=page_size, bookmark=bookmark)
+            page = parsed(partial(self._parse_page, kind), self._page(kind, where, page_size, bookmark, hint))
             yield from page.records
             bookmark = page.bookmark
             if bookmark is None:
                 return
 
     def records_as_json(
-        self, kind: type[Record], where: Mapping[str, str | int] | None = None
+        self, kind: type[Record], where: Mapping[str, str | int] | None = None, *, hint: str = ""
     ) -> Iterator[tuple[str, dict[str, Any]]]:
         """Yield the key and the JSON of each record that `records` yields, with any fields of a newer contract."""
         bookmark: str | None = None
         while True:
-            page = decoded(self._page(kind, where, PAGE, bookmark))
+            page = decoded(self._page(kind, where, PAGE, bookmark, hint))
             yield from ((entry["key"], entry["record"]) for entry in page["records"])
             bookmark = page["bookmark"]
             if bookmark is None:

@@ -100,6 +100,7 @@ class ContractCalls:
         self.outage_ended = -math.inf
         self._unanswered_since: float | None = None
         self._is_tolerant = False
+        self._lacks: set[str] = set()  # The queries whose newest arguments the contract has rejected.
         self._origin: ContractCalls | None = None  # In a derived client: the original, which records outages for both.
 
     def tolerant(self) -> Self:
@@ -111,7 +112,7 @@ class ContractCalls:
         if self._is_tolerant:
             return self
         client = copy(self)
-        client._is_tolerant, client._origin = True, self
+        client._is_tolerant, client._origin = True, self._origin or self
         return client
 
     def _from_json(self, kind: type[P], value: Any) -> P:
@@ -137,6 +138,17 @@ class ContractCalls:
 
     def _evaluate(self, function: str, *args: Any) -> bytes:
         return (self._origin or self)._call_with_retry(self._contract.evaluate, function, *map(_encode_argument, args))
+
+    def _newest_accepted(self, function: str, newest: Callable[[], T], older: Callable[[], T]) -> T:
+        """Run the `newest` form of a query, or the `older` one if the contract is too old for the new arguments."""
+        if function not in self._lacks:
+            try:
+                return newest()
+            except LedgerRefused as refusal:
+                if refusal.code not in ("FL-ARGUMENT-COUNT", "FL-JSON-FIELD"):
+                    raise
+                self._lacks.add(function)
+        return older()
 
     def _submit(self, function: str, *args: Any) -> bytes:
         return (self._origin or self)._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
@@ -219,7 +231,11 @@ def decoded(data: bytes) -> Any:
 
 def parsed(read: Callable[[Any], T], data: bytes) -> T:
     """Decode a contract's JSON response and convert it with `read`, raising `LedgerFormatError` if either fails."""
-    value = decoded(data)
+    return converted(read, decoded(data))
+
+
+def converted(read: Callable[[Any], T], value: Any) -> T:
+    """Convert a decoded response, or a part of it, with `read`, raising `LedgerFormatError` if that fails."""
     try:
         return read(value)
     except FLError as error:

@@ -224,7 +224,7 @@ def available_participants(ledger: FLLedger) -> tuple[Participant, ...]:
 
 
 def _dismissed(ledger: FLLedger) -> set[str]:
-    return {motion.subject for motion in ledger.records(Motion) if motion.kind == DISMISS and motion.carried}
+    return {motion.subject for motion in ledger.records(Motion, {"kind": DISMISS}) if motion.carried}
 
 
 def missing(status: TaskStatus) -> tuple[str, ...]:

@@ -8,7 +8,7 @@ from decimal import Decimal
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.budgets import spent_of
-from fl_chaincode.records import RUNNING, Budget, Charge, Head, Task
+from fl_chaincode.records import Budget, Charge, Task
 
 
 def privacy_sentences(ledger: FLLedger, task: Task) -> str:
@@ -53,11 +53,10 @@ def _running(ledger: FLLedger, task: Task) -> list[tuple[Task, dict[str, int]]]:
     A privacy budget belongs to one purpose of data use, so these are the tasks with noise and the same purpose.
     `charges` maps each trainer's MSP ID to the number of the last model for which it has spent epsilon.
     """
-    running = {head.task for head in ledger.records(Head, {"status": RUNNING})}
     return [
         (other, {charge.participant: charge.j for charge in ledger.records(Charge, {"task": other.id})})
-        for other in ledger.tasks()
-        if other.id in running and other.privacy is not None and other.purpose == task.purpose
+        for other in ledger.running_tasks()
+        if other.privacy is not None and other.purpose == task.purpose
     ]
 
 

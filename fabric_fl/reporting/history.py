@@ -143,10 +143,7 @@ def history_row(ledger: FLLedger, task: str, number: int) -> dict[str, Any]:
 
 
 def stored_models(ledger: FLLedger, task: str) -> Iterator[Model]:
-    """Yield the records of a task's models as they are stored, with the field `revoked` left empty.
-
-    `ledger.models` fills that field. After a revocation, its time grows with the square of the number of models.
-    """
+    """Yield the records of a task's models as they are stored, with the field `revoked` left empty."""
     return ledger.records(Model, {"task": task})
 
 

@@ -105,7 +105,7 @@ def pay_rounds(ledger: FLLedger, task: Task, msp_id: str) -> Iterator[RoundPay]:
             for attestation, opening in ledger.attestations(task.id, scored.round)
             if opening is not None and attestation.organisation in scored.settlement.scorers
         }
-        round_, model = ledger.round(task.id, scored.round), ledger.model(task.id, scored.j)
+        round_, model = ledger.round(task.id, scored.round), ledger.unmarked().model(task.id, scored.j)
         yield _round_payment(task, msp_id, scored.settlement, round_, model, openings, cumulative)
 
 

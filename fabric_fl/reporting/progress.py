@@ -81,7 +81,7 @@ def watch(ledger: FLLedger, task: str) -> Iterator[RoundProgress]:
     with ledger.events(task) as events:
         happened = iter(events)
         while True:
-            status = ledger.status(task)
+            status = ledger.unmarked().status(task)
             unsettled = {committed.round.number for committed in status.unsettled}
             # The last round that had ended when `status` was read. Later rounds are read again next time.
             final = status.round.number if status.round.final else status.round.number - 1
@@ -109,7 +109,7 @@ def _read_round_progress(ledger: FLLedger, round_: Round, settlement: Settlement
     attestations = [attestation.attestation for attestation in ledger.attestations(round_.task, round_.number)]
     current = [attestation for attestation in attestations if attestation.attempt == round_.attempt]
     results = [attestation.result for attestation in current]
-    model = ledger.model(round_.task, round_.j) if round_.status == COMMITTED else None
+    model = ledger.unmarked().model(round_.task, round_.j) if round_.status == COMMITTED else None
     refused = refusals(round_.number, round_.refused if model is None else model.refused)
     medians = settlement.metrics if settlement else {}
     return RoundProgress(

@@ -63,9 +63,18 @@ def revoked_data(ledger: FLLedger, task: str, j: int | None = None) -> tuple[Rev
         j: The model's number; the newest one unless given.
     """
     ledger = ledger.tolerant()
-    if not any(declaration.revoked for declaration in ledger.records(Declaration)):
+    if not any(declaration.revoked for declaration in ledger.records(Declaration, hint='"revoked":true')):
         return ()  # The usual case, which needs no search for earlier models.
     return tuple(_revoked_in_lineage(ledger, task, j, set()))
+
+
+def revoked_in(model: Model) -> Iterator[RevokedData]:
+    """Yield the revoked data with which the contract has marked a model: those that its own task has used."""
+    reached: dict[tuple[str, str, int], list[int]] = {}
+    for mark in model.revoked:
+        reached.setdefault((mark["participant"], mark["purpose"], mark["number"]), []).append(mark["j"])
+    for (participant, purpose, number), models in reached.items():
+        yield RevokedData(participant, purpose, number, model.task, min(models), max(models))
 
 
 def _revoked_in_lineage(ledger: FLLedger, task: str, j: int | None, seen: set[str]) -> Iterator[RevokedData]:
@@ -74,13 +83,7 @@ def _revoked_in_lineage(ledger: FLLedger, task: str, j: int | None, seen: set[st
     If the task started from another task's model, that model's revoked data are yielded too, recursively.
     """
     seen.add(task)
-    model = ledger.latest_model(task) if j is None else ledger.model(task, j)
-    reached: dict[tuple[str, str, int], list[int]] = {}
-    for mark in model.revoked:
-        reached.setdefault((mark["participant"], mark["purpose"], mark["number"]), []).append(mark["j"])
-    for (participant, purpose, number), models in reached.items():
-        yield RevokedData(participant, purpose, number, task, min(models), max(models))
-    initial = ledger.task(task).model.initial
-    for origin in ledger.records(Model, {"digest": initial}):
+    yield from revoked_in(ledger.latest_model(task) if j is None else ledger.model(task, j))
+    for origin in ledger.models_with_digest(ledger.task(task).model.initial):
         if origin.j and origin.task not in seen:  # Model 0 is an initial model, not a trained one.
             yield from _revoked_in_lineage(ledger, origin.task, origin.j, seen)

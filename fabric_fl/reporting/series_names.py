@@ -23,7 +23,8 @@ LOST_KEY_HINT = "If a masking key is lost, its owner may have it in a backup of 
 
 def newest_of(ledger: FLLedger, name: str) -> Task | None:
     """Return the highest-numbered task among those with the IDs `name`, `name-2`, `name-3` and so on, or None."""
-    numbered = {number: task for task in ledger.tasks() if (number := _number(task.id, name))}
+    similar = ledger.tasks(hint=f'"id":"{name[: LONGEST_ID // 2]}')  # A number can replace the end of a long name.
+    numbered = {number: task for task in similar if (number := _number(task.id, name))}
     return numbered[max(numbered)] if numbered else None
 
 

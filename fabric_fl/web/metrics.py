@@ -17,7 +17,7 @@ from fabric_fl.reporting.problems import METRIC_HELP, current_by_kind
 from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.rendering import AsyncLRUCache
 from fabric_fl.web.state import Service
-from fl_chaincode.records import RUNNING, Head, Round
+from fl_chaincode.records import Head, Round
 from fl_chaincode.state import key_range
 
 
@@ -62,8 +62,8 @@ def _prometheus_gauge(name: str, about: str, value: float) -> Metric:
 def _task_problems(snapshot: Snapshot) -> Metric:
     """Return the number of current problems of each running task, by kind."""
     problems = GaugeMetricFamily("fabric_fl_task_problems", METRIC_HELP, labels=["task", "kind"])
-    for head in mirrored_ledger(snapshot).records(Head):
-        for kind, count in current_by_kind(problems_of(snapshot, head.task)).items() if head.status == RUNNING else ():
+    for head in mirrored_ledger(snapshot).running_heads():
+        for kind, count in current_by_kind(problems_of(snapshot, head.task)).items():
             problems.add_metric([head.task, kind], count)
     return problems
 

@@ -69,6 +69,18 @@ def stored(scenario: Scenario, kind: str) -> list[str]:
     return keys or ([prefix] if state.get(prefix) else [])
 
 
+@pytest.mark.parametrize("kind", ["consortium", "round", "model"])
+@pytest.mark.parametrize("text", ["Org2MSP", '"j":1', "no record has this"])
+def test_a_page_has_only_the_records_whose_json_contains_a_text(everything, kind, text):
+    state = everything.ledger.state()
+
+    found = everything.read("records:Page", {"kind": kind, "size": 1000, "containing": text})
+
+    assert [each["key"] for each in found["records"]] == [
+        key for key in stored(everything, kind) if text in state.get(key).decode()
+    ]
+
+
 @pytest.mark.parametrize("kind", KINDS)
 def test_every_kind_is_read_in_pages_of_any_size(everything, kind):
     assert stored(everything, kind)

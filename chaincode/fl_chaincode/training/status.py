@@ -32,6 +32,7 @@ from fl_chaincode.training import cancellation, mpc_messages, open_votes, pendin
 from fl_chaincode.training.pending_actions import TaskSnapshot
 
 CREATED = "created"
+UNMARKED = "unmarked"
 
 
 class CommonStatus(NamedTuple):
@@ -41,10 +42,16 @@ class CommonStatus(NamedTuple):
     snapshot: TaskSnapshot
 
 
-def status(state: Reader, caller: Caller, task_id: str) -> TaskStatus:
-    """Return a task's current state, and the calls that are due from the caller's organisation."""
+def status(state: Reader, caller: Caller, task_id: str, form: str | None = None) -> TaskStatus:
+    """Return a task's current state, and the calls that are due from the caller's organisation.
+
+    In the form `unmarked`, the model's `revoked` stays empty, so that the query does not read the earlier models.
+    """
     state.prefetch([Task.key_of(task_id), Head.key_of(task_id), Participant.key_of(caller.msp_id)])
-    return with_actions(state, caller, common_status(state, task_id))
+    answer = with_actions(state, caller, common_status(state, task_id))
+    if form == UNMARKED:
+        return answer
+    return {**answer, "model": declarations.with_revocations(state, answer["task"], answer["model"])}
 
 
 def with_actions(state: Reader, caller: Caller, common: CommonStatus) -> TaskStatus:
@@ -54,7 +61,7 @@ def with_actions(state: Reader, caller: Caller, common: CommonStatus) -> TaskSta
 
 
 def common_status(state: Reader, task_id: str) -> CommonStatus:
-    """Return the part of a task's status that does not depend on the caller."""
+    """Return the part of a task's status that does not depend on the caller, with its model as it is stored."""
     task = lookup.task(state, task_id)
     head = lookup.head(state, task_id)
     rounds = (Round.key_of(task_id, number) for number in (head.round, *head.unsettled))
@@ -70,7 +77,7 @@ def common_status(state: Reader, task_id: str) -> CommonStatus:
         "task": task,
         "state": _state(snapshot),
         "head": head,
-        "model": declarations.with_revocations(state, task, lookup.model(state, task_id, head.j)),
+        "model": lookup.model(state, task_id, head.j),
         "round": snapshot.round,
         "absent": list(snapshot.absent),
         "submitted": sorted(snapshot.submitted),

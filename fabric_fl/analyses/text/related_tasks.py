@@ -39,7 +39,7 @@ def look_of(ledger: FLLedger, task: Task) -> int:
     """
     if task.series is None:
         return 1
-    runs = [other for other in ledger.tasks() if task.series in (other.id, other.series)]
+    runs = [other for other in ledger.tasks(hint=task.series) if task.series in (other.id, other.series)]
     return 1 + sum(1 for _ in _before(ledger, task, runs))
 
 

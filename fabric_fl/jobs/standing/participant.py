@@ -24,7 +24,7 @@ from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.waiting import who_left
 from fabric_fl.tasks.taskgroup import Question, follows_result, name_of
-from fl_chaincode.records import RUNNING, Decline, Head, Task
+from fl_chaincode.records import Decline, Task
 from hlf.profile import ConnectionProfile
 
 logger = logging.getLogger(__name__)
@@ -118,7 +118,7 @@ class StandingParticipant:
                 profile = ConnectionProfile.load(self._profile)
                 with open_ledger(profile, patience=0) as ledger:
                     while not is_renewed(profile):
-                        self.reconcile(ledger.tolerant())
+                        self.reconcile(ledger.tolerant().unmarked())
                         time.sleep(_PAUSE_S)
                 logger.info("The certificate was renewed.")
             except Exception as error:  # Running jobs wait through an outage, and the next pass may succeed.
@@ -194,7 +194,8 @@ class StandingParticipant:
         self.holdups = [problem for problem in problems if problem is not None]
 
     def _running_tasks(self, ledger: FLLedger) -> list[Task]:
-        names = {head.task for head in ledger.records(Head, {"status": RUNNING}) if TASK_ID.fullmatch(head.task)}
+        names = {head.task for head in ledger.running_heads() if TASK_ID.fullmatch(head.task)}
+        self._tasks = {name: task for name, task in self._tasks.items() if name in names or name in self._jobs}
         return [task for name in sorted(names) if (task := self._task(ledger, name)) is not None]
 
     def _open_tasks(self, ledger: FLLedger, running: list[Task], msp_id: str) -> list[Task]:
@@ -229,7 +230,7 @@ class StandingParticipant:
                 other = running_job(self._private, name)
                 if other is not None and (name == task.id or name not in self._jobs):
                     return f"another job takes part in it: {other}."
-        declined = {each.task for each in ledger.records(Decline, {"participant": profile.msp_id})}
+        declined = {each.task for each in ledger.records(Decline, {"participant": profile.msp_id}, hint=question)}
         has_declined = bool(declined) and any(each.id in declined for each in Question(ledger, question).tasks)
         approvals = ApprovalPolicy(self._folder, profile.participant.approval)
         return agreement_to(task, profile.msp_id, self._assignments or (), approvals, has_declined=has_declined)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import nullcontext
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.mirror.database import Mirror, Snapshot
 from fabric_fl.ledger.mirror.records import decoded
 from fabric_fl.ledger.mirror.score_board import score_board
-from fabric_fl.ledger.status import ScoreBoard
+from fabric_fl.ledger.newer_tasks import read_listed
+from fabric_fl.ledger.status import ScoreBoard, TaskStatus
+from fabric_fl.ledger.transport import parsed
 from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
@@ -105,18 +108,30 @@ class MirrorContract:
             except FLError as error:
                 if error.code != "FL-RECORD-SCHEMA":  # That code means that a record may be from a newer contract.
                     raise
-                if name == "tasks:List":  # Privacy checks must see that a task has unknown fields.
-                    return b"[%b]" % b",".join(value for _, value in reading.scan(*key_range(Task)))
                 return dispatch(_KnownState(reading), self._caller, name, args).payload
         except FLError as error:
             raise LedgerRefused(error.code, error.message) from error
 
 
-class _SnapshotLedger(FLLedger):
+class _MirrorLedger(FLLedger):
+    """A ledger client on the mirror."""
+
+    def __init__(self, mirror: Mirror | Snapshot, caller: Caller) -> None:
+        super().__init__(MirrorContract(mirror, caller), patience=0)
+        self._mirror = mirror
+
+    def tasks(self, *, hint: str = "") -> tuple[Task, ...]:
+        """Return the tasks whose JSON contains `hint`, each as it is stored: privacy checks must see unknown fields."""
+        with nullcontext(self._mirror) if isinstance(self._mirror, Snapshot) else self._mirror.reading() as reading:
+            values = [value for _, value in reading.scan(*key_range(Task)) if hint.encode() in value]
+        return tuple(parsed(read_listed, value) for value in values)
+
+
+class _SnapshotLedger(_MirrorLedger):
     """A ledger client on one snapshot of the mirror, with shortcuts for the most frequent queries."""
 
     def __init__(self, reading: Snapshot, caller: Caller) -> None:
-        super().__init__(MirrorContract(reading, caller), patience=0)
+        super().__init__(reading, caller)
         self._reading = reading
 
     def find_task(self, task: str) -> Task | None:
@@ -127,6 +142,10 @@ class _SnapshotLedger(FLLedger):
     def task(self, task: str) -> Task:
         """Return the task with this ID from the snapshot, or raise `LedgerRefused` if there is none."""
         return self.find_task(task) or super().task(task)
+
+    def status(self, task: str) -> TaskStatus:
+        """Return a task's status in the snapshot, with an unmarked model: pages ask `revoked_data` for the marks."""
+        return FLLedger.status(self.unmarked(), task)
 
     def head(self, task: str) -> Head:
         """Return a task's state, and the number and digest of its newest model, from the snapshot."""
@@ -158,4 +177,4 @@ def mirrored_ledger(mirror: Mirror | Snapshot, caller: Caller | None = None) -> 
     caller = caller or Caller("")
     if isinstance(mirror, Snapshot):
         return _SnapshotLedger(mirror, caller).tolerant()
-    return FLLedger(MirrorContract(mirror, caller), patience=0).tolerant()
+    return _MirrorLedger(mirror, caller).tolerant()

@@ -58,15 +58,14 @@ def problems_of(ledger: FLLedger, msp_id: str, folder: Path, private: Path) -> I
     from fabric_fl.jobs.standing.status import current_status
     from fabric_fl.ledger.waiting import declined, stopped, who_left
     from fabric_fl.tasks.taskgroup import follows_result, name_of
-    from fl_chaincode.records import RUNNING, Head
 
     if msp_id in who_left(ledger):
         return
     standing = current_status(private)
     yield from (Finding(*problem) for problem in standing.problems)
     todo = f"`{command_line('todo', '--profile', shown(folder))}`"
-    for head in [head for head in ledger.records(Head) if head.status == RUNNING]:
-        status = ledger.status(head.task)
+    for head in ledger.running_heads():
+        status = ledger.unmarked().status(head.task)
         task, name = status.task, name_of(status.task)
         # Skip follow-up tasks (survival curves, benefit): a job leaves them if another member does not join.
         if follows_result(task) or msp_id not in (task.sponsor, *task.trainers, *status.round.validators):

@@ -24,7 +24,6 @@ from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import load
 from fabric_fl.reporting.problems import METRIC_HELP, Evidence, current_by_kind, task_problems
-from fl_chaincode.records import RUNNING, Head
 from hlf.profile import ConnectionProfile
 
 logger = logging.getLogger(__name__)
@@ -129,7 +128,7 @@ class Measurements:
 
     def count_task_problems(self, ledger: FLLedger) -> None:
         """Read what the running tasks have added since the last call, and count their problems."""
-        heads = list(ledger.records(Head, {"status": RUNNING}))
+        heads = ledger.running_heads()
         known = self._evidence
         self._evidence = {head.task: known.get(head.task) or Evidence(ledger, ledger.task(head.task)) for head in heads}
         for head in heads:

@@ -1,5 +1,7 @@
 """A member that has been suspended or dismissed: the others do not wait for it, and its own job ends."""
 
+import threading
+
 import pytest
 from organisations import ORGANISATIONS, TASK
 
@@ -60,12 +62,14 @@ def test_a_reinstated_member_is_waited_for_again_at_once(consortium, monkeypatch
 class Denied(FLLedger):
     """Answer once, and then as peers do to an organisation that they do not know."""
 
-    answered = False
+    def __init__(self, *arguments):
+        super().__init__(*arguments)
+        self.answered = threading.Event()  # Clients that are derived from this one share it.
 
     def status(self, task):
-        if self.answered:
+        if self.answered.is_set():
             raise EvaluateError("access denied: channel [fl] creator org unknown, creator is malformed")
-        self.answered = True
+        self.answered.set()
         return super().status(task)
 
 

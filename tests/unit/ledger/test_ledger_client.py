@@ -181,7 +181,7 @@ def test_every_function_of_the_contract_has_a_method():
         evaluate = submit
 
     ledger = FLLedger(Listening())
-    for function in FUNCTIONS:
+    for function in FUNCTIONS.keys() - {"models:List"}:  # Its reply is quadratic, so its method reads pages instead.
         with pytest.raises(LedgerRefused):
             row_of(function).method(ledger)
         assert called.pop() == function

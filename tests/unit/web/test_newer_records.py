@@ -51,7 +51,8 @@ def newer(mirror):
             record = json.loads(value)
             for part in (record, *(record[name] for name in Task.NESTED if isinstance(record.get(name), dict))):
                 part[NEW] = ["new"]
-            connection.execute("UPDATE record SET value = ? WHERE key = ?", (json.dumps(record).encode(), key))
+            stored = json.dumps(record, separators=(",", ":")).encode()  # The contract writes no spaces.
+            connection.execute("UPDATE record SET value = ? WHERE key = ?", (stored, key))
     return mirror
 
 

@@ -109,6 +109,11 @@ class BackgroundJob:
         self._result.result()
         return call()
 
+    def raise_if_failed(self) -> None:
+        """Raise the job's error if it has ended with one."""
+        if self._result.done():
+            self._result.result()
+
     def result(self) -> Result:
         """Wait for the job's end; return its result, or raise its error."""
         return self._result.result()

@@ -6,13 +6,13 @@ records that Flower's server would send, so `NumPyClient` and `Client` need no a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
 from types import MethodType
 from typing import Any
 
 from flwr.app import ArrayRecord, ConfigRecord, Context, Message, RecordDict
-from flwr.common import Code, EvaluateRes, FitRes, Parameters, Status
+from flwr.common import Code, EvaluateRes, FitRes, GetParametersIns, GetParametersRes, Parameters, Status
 from flwr.server import History, Server, ServerAppComponents, ServerConfig
 from flwr.server.compat.grid_client_proxy import GridClientProxy
 from flwr.server.server import init_defaults, run_fl
@@ -20,9 +20,12 @@ from flwr.serverapp.strategy import Strategy
 
 from fabric_fl.flower.base_grid import BaseGrid
 from fabric_fl.flower.errors import FlowerAppError
+from fabric_fl.flower.grid import LedgerGrid
 from fabric_fl.flower.hooks import replaced
 from fabric_fl.flower.messages import error_of, parameters_of, record_from
 from fabric_fl.flower.task_setup import too_few_nodes_error
+
+Ask = Callable[[Message], Message]
 
 _OK = Status(Code.OK, "Success")
 _GIVE_A_MODEL = "Give the strategy `initial_parameters`, or the client a method `get_parameters`."
@@ -33,7 +36,7 @@ def is_classic(app: Any) -> bool:
     return getattr(app, "_main", True) is None
 
 
-def run_classic(app: Any, grid: BaseGrid, context: Context, ask: Callable[[Message], Message]) -> History:
+def run_classic(app: Any, grid: LedgerGrid, context: Context, ask: Ask) -> History:
     """Run a classic ServerApp, and return Flower's history of its rounds.
 
     Args:
@@ -66,12 +69,7 @@ def run_classic(app: Any, grid: BaseGrid, context: Context, ask: Callable[[Messa
         for proxy in map(_proxy, grid.nodes):
             if manager.register(proxy):
                 undo.callback(manager.unregister, proxy)
-        initial = server.strategy.initialize_parameters(client_manager=manager)
-        model = _clients_model(grid, ask) if initial is None else record_from(initial)
-        if not model:
-            raise FlowerAppError("the app's initial model has no arrays", remedy=_GIVE_A_MODEL)
-        adapter = Classic(server.strategy, manager)
-        return adapter.start(grid, model, config.num_rounds, server.strategy.evaluate, server)
+        return Classic(server.strategy, manager).run(server, config.num_rounds, grid, ask)
 
 
 class Classic(Strategy):
@@ -87,17 +85,27 @@ class Classic(Strategy):
     def __init__(self, strategy: Any, manager: Any) -> None:
         self._strategy, self._manager = strategy, manager
 
-    def start(  # type: ignore[override, unused-ignore]
-        self,
-        grid: BaseGrid,
-        initial_arrays: ArrayRecord,
-        num_rounds: int,
-        evaluate_fn: Callable[[int, Parameters], Any],
-        server: Server,
-    ) -> History:
-        """Run the server's own loop, whose rounds go through `grid`. `evaluate_fn` is the strategy's `evaluate`."""
+    def run(self, server: Server, num_rounds: int, grid: LedgerGrid, ask: Ask) -> History:
+        """Run the server's own loop, whose rounds go through `grid`. The task starts from the loop's first model."""
+        call: dict[str, Any] = {"num_rounds": num_rounds, "evaluate_fn": self._strategy.evaluate}
+        own_initial_parameters = server._get_initial_parameters
+
+        def begin(parameters: Parameters) -> Parameters:
+            """Announce the app's initial model. Return it, or that of an existing task; later, return `parameters`."""
+            if "initial_arrays" in call:
+                return parameters
+            if not (model := record_from(parameters)):
+                raise FlowerAppError("the app's initial model has no arrays", remedy=_GIVE_A_MODEL)
+            call["initial_arrays"] = model
+            grid.on_start(self, call)
+            return parameters_of(call["initial_arrays"])
+
+        def initial_parameters(*args: Any, **named: Any) -> Parameters:
+            with _answering_get_parameters(self._manager, grid.nodes[0], ask):
+                return begin(own_initial_parameters(*args, **named))
 
         def fit_round(server_round: int, timeout: float | None) -> Any:
+            server.parameters = begin(server.parameters)  # A server's own `fit` may have set them itself.
             messages = self.configure_train(server_round, record_from(server.parameters), ConfigRecord(), grid)
             replies = list(grid.send_and_receive(messages, timeout=timeout))
             if not messages:
@@ -107,6 +115,7 @@ class Classic(Strategy):
             return model and parameters_of(model), metrics or {}, (results, [])
 
         def evaluate_round(server_round: int, timeout: float | None) -> Any:
+            server.parameters = begin(server.parameters)
             messages = self.configure_evaluate(server_round, record_from(server.parameters), ConfigRecord(), grid)
             if not (replies := list(grid.send_and_receive(messages, timeout=timeout))):
                 return None
@@ -114,11 +123,11 @@ class Classic(Strategy):
 
         def evaluate(strategy: Any, server_round: int, parameters: Parameters) -> Any:
             if strategy is self._strategy:
-                return evaluate_fn(server_round, parameters)
+                return call["evaluate_fn"](server_round, parameters)
             return type(strategy).evaluate(strategy, server_round, parameters)  # It is the copy in a trial.
 
         with (
-            replaced(server, "_get_initial_parameters", lambda *_, **__: parameters_of(initial_arrays)),
+            replaced(server, "_get_initial_parameters", initial_parameters),
             replaced(server, "fit_round", fit_round),
             replaced(server, "evaluate_round", evaluate_round),
             replaced(self._strategy, "evaluate", MethodType(evaluate, self._strategy)),
@@ -180,9 +189,18 @@ def _proxy(node: int) -> GridClientProxy:
     return GridClientProxy(node, BaseGrid([node]), 0)  # This grid rejects a strategy's own messages.
 
 
-def _clients_model(grid: BaseGrid, ask: Callable[[Message], Message]) -> ArrayRecord:
-    """Return what this organisation's client answers to `get_parameters`."""
-    reply = ask(Message(RecordDict({"getparametersins.config": ConfigRecord()}), grid.nodes[0], "get_parameters"))
-    if reason := error_of(reply):
-        raise FlowerAppError(f"the app has no initial model: {reason}", remedy=_GIVE_A_MODEL)
-    return record_from(parameters_of(reply.content.array_records["getparametersres.parameters"]))
+@contextmanager
+def _answering_get_parameters(manager: Any, node: int, ask: Ask) -> Iterator[None]:
+    """Let this organisation's client answer one call of `get_parameters` during a block, whichever proxy gets it."""
+
+    def get_parameters(ins: GetParametersIns, *_: Any, **__: Any) -> GetParametersRes:
+        undo.close()  # The other nodes are out of reach.
+        reply = ask(Message(RecordDict({"getparametersins.config": ConfigRecord(ins.config)}), node, "get_parameters"))
+        if reason := error_of(reply):
+            raise FlowerAppError(f"the app has no initial model: {reason}", remedy=_GIVE_A_MODEL)
+        return GetParametersRes(_OK, parameters_of(reply.content.array_records["getparametersres.parameters"]))
+
+    with ExitStack() as undo:
+        for proxy in manager.all().values():
+            undo.enter_context(replaced(proxy, "get_parameters", get_parameters))
+        yield

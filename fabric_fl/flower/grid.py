@@ -84,6 +84,7 @@ class LedgerGrid(BaseGrid):
         job: The organisations' job. It starts with the first message for training.
         notices: The run's warnings and differences.
         round: The number of the last model that the strategy has got.
+        has_task_ended: Whether the task has ended before the strategy's rounds.
     """
 
     def __init__(self, app: App, config: RunConfig, part: Part, inbox: Path, undo: ExitStack) -> None:
@@ -94,6 +95,7 @@ class LedgerGrid(BaseGrid):
         super().__init__(task_setup.node_ids(len(trainers if self._task is None else self._task.trainers)))
         self.job, self.round, self.run_id = BackgroundJob(), 0, zlib.crc32(part.task.encode())
         self.notices = Notices(inbox, self._me.private / part.task / "flower" / "differences")
+        self.has_task_ended = False
         self._strategy: Strategy | None = None
         self._call: dict[str, Any] = {}
         self._model = ArrayRecord()  # as the strategy has it
@@ -107,11 +109,6 @@ class LedgerGrid(BaseGrid):
     def has_trained(self) -> bool:
         """Whether the strategy has sent messages for training."""
         return self._sent > 0
-
-    @property
-    def has_task_ended(self) -> bool:
-        """Whether the task has ended before the strategy's rounds."""
-        return self._sent > self.round
 
     @property
     def ending(self) -> str:
@@ -160,6 +157,8 @@ class LedgerGrid(BaseGrid):
         if not (messages := list(messages)):
             return []
         kind = messages[0].metadata.message_type.partition(".")[0]
+        if self._sent > self.round:
+            self.job.raise_if_failed()  # The ServerApp has caught this error, but no further round can follow.
         if self._aggregated < self._sent:
             remedy = "Aggregate in `aggregate_train`, which can be compared with a task's rules."
             raise FlowerAppError("the strategy's `start` continues without calling `aggregate_train`", remedy=remedy)
@@ -199,6 +198,7 @@ class LedgerGrid(BaseGrid):
             equivalent.evaluation,
             self._inbox,
             {me.msp_id for me in part.members}.issuperset(task.trainers),
+            task.scoring.rule != "none",
             self.notices,
         )
         everyone = list(dict.fromkeys((*task.trainers, *task.validators, *(me.msp_id for me in part.members))))
@@ -232,6 +232,7 @@ class LedgerGrid(BaseGrid):
                 self.round += 1
                 self.job.with_retry(partial(self._fetch, self._task, self.round))
             else:
+                self.has_task_ended = True
                 log_difference(self.ending)
         if not self.round:
             raise TaskEnded

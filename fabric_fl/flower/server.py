@@ -107,6 +107,7 @@ def _await_end(grid: LedgerGrid, part: Part) -> tuple[Result, list[str]]:
 
     The job of a ServerApp that has ended early still validates, so that all committed rounds are paid.
     """
+    grid.job.raise_if_failed()  # A ServerApp that has caught a client's error must not cancel the task.
     ledger, last = next(iter(part.members)).ledger, grid.round
     if not grid.has_task_ended and last < grid.job.with_retry(partial(ledger.task, part.task)).rounds:
         if part.is_simulation:

@@ -118,7 +118,7 @@ import numpy as np
 from flwr.app import ArrayRecord
 from flwr.client import ClientApp, NumPyClient
 from flwr.common import ndarrays_to_parameters, parameters_to_ndarrays
-from flwr.server import Server, ServerApp, ServerAppComponents, ServerConfig, SimpleClientManager
+from flwr.server import History, Server, ServerApp, ServerAppComponents, ServerConfig, SimpleClientManager
 from flwr.server.strategy import *
 
 LOSSES, MODELS = [], []

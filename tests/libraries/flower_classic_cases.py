@@ -1,5 +1,6 @@
 """An app with Flower's classic API, from its folder or as objects, gives what Flower's own server gives."""
 
+import re
 import runpy
 import threading
 from pathlib import Path
@@ -12,9 +13,10 @@ from flwr.server.strategy import FedAvg
 
 import fabric_fl as fl
 from fabric_fl.flower import FlowerAppError
-from fabric_fl.flower.project import BuiltApp
+from fabric_fl.flower.project import BuiltApp, parse_settings
 
 ROOT = Path(__file__).parents[2]
+ALONE = f"min_fit_clients=1, min_evaluate_clients=1, min_available_clients=1, {INITIAL}"
 OWN_MOMENTUM = """
 class Own(FedAvg):
     server_learning_rate, server_momentum, velocity = 1.0, 0.5, [0, 0]
@@ -47,6 +49,12 @@ def classic(folder, base="FedAvg", options=INITIAL, changes=()):
     return write_app(folder / "app", base, options, changes, CLASSIC)
 
 
+def alone(me, task):
+    """Return the arguments with which North creates a task for itself."""
+    where = {"task": task, "profile": me.profile, "node_config": {"partition-id": 0}}
+    return where | {"create": True, "trainers": ["North"], "validators": ["North"]}
+
+
 def objects(app):
     script = as_script(app)
     return script.server, script.client
@@ -73,6 +81,7 @@ def test_models_checkpoints_and_histories_are_flowers(tmp_path, caplog, written,
     assert sum(score.payment for score in result.scores.values()) > 9_000
     assert {"loss", "accuracy"} <= result.history[-1].keys()
     assert "only while no reply sets `late`" in caplog.text
+    assert caplog.text.count("`evaluate` also gets trial models") == 1
     assert ("what the creator's `get_parameters` returns" in caplog.text) is (written.get("options") == "")
 
 
@@ -110,6 +119,29 @@ def test_a_dropped_reply_is_reported_and_a_client_without_evaluate_gives_no_scor
     ]
     assert np.array_equal(np.load("checkpoint-2.npy"), result.model[0])
     assert "the ClientApp does not evaluate" in caplog.text
+    assert "trial models" not in caplog.text
+
+
+def test_the_remedy_for_trial_models_leaves_evaluate_only_the_global_ones(tmp_path, caplog):
+    noting = (
+        "        errors = ",
+        "        np.save(f'seen-{parameters[0].tobytes().hex()}', parameters[0])\n        errors = ",
+    )
+    app = classic(tmp_path, changes=[noting])
+
+    def trial_models(**fields):
+        fl.flower.run(app, run_config={"rounds": 2}, **fields)
+        seen, models = ({tuple(np.load(file)) for file in Path().glob(f"{name}-*")} for name in ("seen", "checkpoint"))
+        for file in Path().glob("*.npy"):
+            file.unlink()
+        assert models < seen
+        return seen - models - {(0, 0, 0, 0)}
+
+    assert trial_models()
+    remedy = re.search(r'trial models.*`--fields "(.*?)"`', caplog.text)[1]
+    caplog.clear()
+    assert not trial_models(**parse_settings(remedy))
+    assert "trial models" not in caplog.text
 
 
 def test_a_trained_integer_array_is_reported(tmp_path):
@@ -128,14 +160,58 @@ def test_a_trained_integer_array_is_reported(tmp_path):
 
 @pytest.mark.parametrize("line", ["(w, b), x, y = ", "errors = "], ids=["fit", "evaluate"])
 def test_an_exception_in_a_client_stops_its_job_with_a_warning_that_flower_continues(north, tmp_path, caplog, line):
-    alone = f"min_fit_clients=1, min_evaluate_clients=1, min_available_clients=1, {INITIAL}"
-    app = classic(tmp_path, options=alone, changes=[(line, f"1 / 0\n        {line}")])
-    where = {"task": f"raises-{len(line)}", "profile": north.profile, "node_config": {"partition-id": 0}}
+    app = classic(tmp_path, options=ALONE, changes=[(line, f"1 / 0\n        {line}")])
 
     with pytest.raises(ZeroDivisionError):
-        fl.flower.run(app, **where, create=True, trainers=["North"], validators=["North"])
+        fl.flower.run(app, **alone(north, f"raises-{len(line)}"))
 
     assert caplog.text.count("has raised ZeroDivisionError. An error stops this job, whereas Flower continues") == 1
+
+
+@pytest.mark.parametrize("handler", ["raise", "return History(), 0"], ids=["passed-on", "caught"])
+def test_a_clients_error_is_not_taken_for_the_server_apps_or_for_the_tasks_end(north, tmp_path, caplog, handler):
+    fit = "history, seconds = super().fit(num_rounds, timeout)"
+    changes = [
+        ("(w, b), x, y = ", "1 / (config['round'] - 2)\n        (w, b), x, y = "),
+        (fit, f"try:\n            {fit}\n        except ZeroDivisionError:\n            {handler}"),
+    ]
+
+    with pytest.raises(ZeroDivisionError) as raised:
+        fl.flower.run(classic(tmp_path, options=ALONE, changes=changes), **alone(north, f"blamed-{len(handler)}"))
+
+    assert "This happened in `fit` of North" in raised.value.__notes__[0]
+    assert "the ClientApp has raised ZeroDivisionError" in caplog.text
+    assert "the ServerApp has" not in caplog.text
+    assert "your ServerApp has" not in caplog.text
+
+
+SHIFTED = """    def _get_initial_parameters(self, server_round, timeout):
+        usual = parameters_to_ndarrays(super()._get_initial_parameters(server_round, timeout))
+        return ndarrays_to_parameters([array + self.shift for array in usual])
+
+    def fit(self, num_rounds, timeout):
+        self.shift = 5
+"""
+ASKING_ALL = """    def _get_initial_parameters(self, server_round, timeout):
+        ins = __import__('flwr').common.GetParametersIns({})
+        return [proxy.get_parameters(ins, timeout, 0).parameters for proxy in self.client_manager().all().values()][-1]
+
+    def fit(self, num"""
+OWN_LOOP = """    def fit(self, num_rounds, timeout):
+        self.parameters = ndarrays_to_parameters([array + 5 for array in first()])
+        self.parameters = self.fit_round(1, timeout)[0]
+        return History(), 0
+"""
+
+
+@pytest.mark.parametrize(("task", "methods"), [("shifted", SHIFTED), ("own-loop", OWN_LOOP)], ids=["method", "loop"])
+def test_a_task_starts_from_the_servers_own_first_parameters(north, tmp_path, task, methods):
+    options = ALONE.removesuffix(INITIAL)
+    app = classic(tmp_path, options=options, changes=[("    def fit(self, num_rounds, timeout):\n", methods)])
+
+    fl.flower.run(app, run_config={"rounds": 1}, **alone(north, task))
+
+    assert [array.tolist() for array in north.model(task, 0).tensors.arrays()] == [[5] * 4, [5]]
 
 
 def test_the_example_prints_what_the_manual_shows(capsys):
@@ -175,11 +251,12 @@ def in_strategy(line):
             {"changes": [("    def fit(self, num", "    fit_round = None\n\n    def fit(self, num")]},
             "replaces `fit_round`",
         ),
+        ({"options": "", "changes": [("    def fit(self, num", ASKING_ALL)]}, "own messages"),
         ({"options": "", "changes": [("def get_parameters", "def unused")]}, "has no initial model"),
         ({"options": "", "changes": [("return first()", "return []")]}, "initial model has no arrays"),
         ({"options": "initial_parameters=__import__('flwr').common.Parameters([b'{}'], '')"}, "not numpy's arrays"),
     ],
-    ids=["rule", "nodes", "sample", "query", "server", "no-model", "empty-model", "trees"],
+    ids=["rule", "nodes", "sample", "query", "server", "second-client", "no-model", "empty-model", "trees"],
 )
 def test_an_app_that_a_task_cannot_express_is_refused_in_its_own_terms(north, tmp_path, written, message):
     where = {"task": "refused", "profile": north.profile, "node_config": {"partition-id": 0}}

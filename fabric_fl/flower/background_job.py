@@ -9,6 +9,7 @@ from contextlib import ExitStack, contextmanager
 from typing import TypeVar
 
 from fabric_fl.blobs import BlobUnavailableError
+from fabric_fl.learning.interruption import interruptible, warn_of_running_call
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.sdk.result import Result
@@ -50,7 +51,7 @@ class BackgroundJob:
             self._note(0)
 
         # After Ctrl-C, the process ends without waiting for a long training.
-        self._thread = threading.Thread(target=run, name="flower-job", daemon=True)
+        self._thread = threading.Thread(target=interruptible(run, self.stop), name="flower-job", daemon=True)
         self._thread.start()
 
     @contextmanager
@@ -119,10 +120,12 @@ class BackgroundJob:
         return self._result.result()
 
     def end(self, wait_s: float | None = None) -> None:
-        """Stop the job after its current step, and wait for that, at most `wait_s` seconds if given."""
+        """Stop the job after its running call of a ClientApp, and wait for that, at most `wait_s` seconds if given."""
         self.stop.set()
         if self._thread is not None:
             self._thread.join(wait_s)
+            if self._thread.is_alive():
+                warn_of_running_call()
 
     def _note(self, newest: int) -> None:
         with self._changed:

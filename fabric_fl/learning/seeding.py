@@ -17,6 +17,8 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl.learning.interruption import raise_if_interrupted
+
 logger = logging.getLogger(__name__)
 
 GLOBAL_RNG_LOCK = threading.RLock()
@@ -52,6 +54,7 @@ def seeded(seed: int, key: int | None = None) -> Iterator[None]:
 def restoring_generators() -> Iterator[None]:
     """Restore the generators of Python, numpy and PyTorch, with those of its devices, after a block."""
     with GLOBAL_RNG_LOCK, ExitStack() as restore:
+        raise_if_interrupted()
         restore.callback(random.setstate, random.getstate())
         restore.callback(np.random.set_state, np.random.get_state())
         if (torch := sys.modules.get("torch")) is not None:

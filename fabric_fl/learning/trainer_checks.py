@@ -15,6 +15,7 @@ from fabric_fl.aggregation.millionths import ERROR_METRICS
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.delta import align_to_weights
 from fabric_fl.learning.errors import DataError, LearningError, TrainerError
+from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, is_built_in
 
 logger = logging.getLogger(__name__)
@@ -33,6 +34,7 @@ def train_and_validate(trainer: Trainer, task: TrainingTask, model: ModelBlob, s
         DataError: The trainer has trained on more examples than the task allows.
         LearningError: The trainer itself raised this error.
     """
+    raise_if_interrupted()
     method = _method_label(trainer, "train")
     result: Any = trainer.train(task, model, seed)
     if not hasattr(result, "delta") or not hasattr(result, "num_examples"):

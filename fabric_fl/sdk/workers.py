@@ -40,6 +40,7 @@ import numpy as np
 from loky.backend.process import LokyProcess
 
 from fabric_fl.aggregation.errors import WorkerError
+from fabric_fl.learning.interruption import interruptible, raise_if_interrupted
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
@@ -116,10 +117,16 @@ class Worker:
         loggers = {"": logging.root, **logging.root.manager.loggerDict}
         levels = {name: level for name, logger in loggers.items() if (level := getattr(logger, "level", 0))}
         request = self._pickled((levels, action, arguments), _Pickler)
+
+        def exchange() -> bytes:
+            if action == "call":
+                raise_if_interrupted()
+            return self._exchange(request, may_restart=may_restart)
+
         with self._lock:
             if self._is_closed:
                 raise _closed_error()
-            return self._courier.submit(self._exchange, request, may_restart=may_restart)
+            return self._courier.submit(interruptible(exchange))
 
     def _start(self) -> None:
         self._pipe, other_end = multiprocessing.Pipe()

@@ -6,7 +6,10 @@ import signal
 import subprocess
 import sys
 import threading
+import traceback
 import warnings
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -272,6 +275,47 @@ def test_repeated_ctrl_c_ends_a_script_in_the_middle_of_a_long_fit_and_leaves_no
             assert script.communicate(timeout=120)[1].rstrip().endswith("KeyboardInterrupt")
         finally:
             script.kill()
+
+
+def calls_of_trainers():
+    """Return how many threads have called their trainer's `train`, in this process or in a worker."""
+    stacks = (
+        [frame.f_code.co_name for frame, _ in traceback.walk_stack(top)] for top in sys._current_frames().values()
+    )
+    return sum(
+        "train_and_validate" in names and not {"_seeded_update", "_result"}.isdisjoint(names) for names in stacks
+    )
+
+
+@pytest.mark.parametrize("processes", [None, 1])
+def test_after_ctrl_c_only_the_running_fit_ends_and_its_update_is_kept(tmp_path, caplog, request, processes):
+    request.addfinalizer(
+        partial(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
+    )
+    notice = "no further `fit` or `evaluate` begins, but one that is running must end first"
+
+    def fit(model, job):
+        with (tmp_path / "begun").open("a") as begun:
+            print(job.organisation, file=begun)
+        assert poll_until((tmp_path / "may-end").exists, 0.05, 240)
+        return {"slope": model["slope"] + 1}
+
+    def interrupt():
+        if poll_until(lambda: calls_of_trainers() == 3 and (tmp_path / "begun").exists(), 0.05, 120):
+            signal.raise_signal(signal.SIGINT)
+            poll_until(lambda: notice in caplog.text, 0.05, 120)
+        (tmp_path / "may-end").touch()
+
+    with fl.local_network(NAMES, processes=processes) as network, ThreadPoolExecutor(1) as user:
+        network["North"].create_task("slow", fl.weights_of(LINE), rounds=1)
+        user.submit(interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            network.train("slow", DATA, model=LINE, fit=fit)
+
+        assert notice in caplog.text
+        assert len((tmp_path / "begun").read_text().split()) == 1
+        assert network.train("slow", DATA, model=LINE, fit=fit).model["slope"].tolist() == [1] * 3
+        assert sorted((tmp_path / "begun").read_text().split()) == sorted(NAMES)
 
 
 @pytest.mark.tff

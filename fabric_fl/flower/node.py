@@ -20,7 +20,7 @@ from fabric_fl.flower.hooks import allow_messages
 from fabric_fl.flower.messages import ModelForm, error_of, packed, unpacked
 from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.own_code.local_metrics import loss_name, numbers_in
+from fabric_fl.learning.own_code.local_metrics import accuracy_names, loss_name, numbers_in
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.learning.task_config import Scalar
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
@@ -155,7 +155,7 @@ class Node:
             raise FlowerAppError(message, code="FL-FLOWER-CONFIG", remedy="Name one of these with `--loss`.")
         if self._run.is_scored and count:
             self._run.notices.warn(_TRIAL_MODELS)
-        accuracies = [each for each in metrics if each.lower().endswith(("acc", "accuracy"))]
+        accuracies = accuracy_names(metrics)
         if len(accuracies) == 1 and accuracies[0] != name and 0 <= metrics[accuracies[0]] <= 1:
             metrics["accuracy"] = metrics.pop(accuracies[0])
         return metrics.pop(name), round(count), metrics

@@ -1,6 +1,7 @@
 """Own code with PyTorch."""
 
 import copy
+import os
 import runpy
 from types import SimpleNamespace
 
@@ -327,3 +328,14 @@ def test_the_own_pytorch_example_runs(capsys):
     lines = capsys.readouterr().out.splitlines()
     assert [line.partition(",")[0] for line in lines] == ["model 1", "model 2", "model 3"]
     assert float(lines[-1].split()[-1]) > 0.75
+
+
+def test_the_error_for_a_loaders_dead_worker_names_grpcs_variable(tmp_path, monkeypatch):
+    monkeypatch.delenv("GRPC_ENABLE_FORK_SUPPORT", raising=False)
+    loader = DataLoader(TensorDataset(X, Y), num_workers=1, worker_init_fn=lambda _: os._exit(1))
+    model = nn.Linear(4, 2)
+
+    with pytest.raises(RuntimeError, match="DataLoader worker") as raised:
+        OwnTask(tmp_path, model).update((X, Y), model=model, fit=lambda model, job: list(loader))
+
+    assert "GRPC_ENABLE_FORK_SUPPORT=0" in raised.value.__notes__[0]

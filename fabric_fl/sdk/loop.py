@@ -147,5 +147,5 @@ def _with_values(own: Any, given: Any) -> Any:
 def _not_loadable_error(model: Any) -> OptionError:
     return OptionError(
         f"`rounds` loads each round's weights into your own model, and cannot change a {type(model).__name__}",
-        remedy="Pass the model itself, or a list or dict of arrays. Or call `train` with a function `fit`.",
+        remedy="Pass the model itself, or a list or dict of arrays or JAX objects. Or call `train` with `fit`.",
     )

@@ -17,6 +17,8 @@ def as_array(value: Any) -> Array:
     if is_from(value, "torch"):
         value = value.detach().cpu()
         return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
+    if _is_jax_key(value):
+        value = sys.modules["jax"].random.key_data(value)
     array = np.asarray(value.numpy() if hasattr(value, "numpy") else value)
     return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
 
@@ -25,12 +27,20 @@ def array_like(leaf: Any, values: Array) -> Any:
     """Convert numpy values to the library (PyTorch, JAX, TensorFlow or numpy) and dtype of the array `leaf`."""
     if is_from(leaf, "torch"):
         return leaf.new_tensor(values, requires_grad=leaf.requires_grad)
+    if _is_jax_key(leaf):
+        random = sys.modules["jax"].random
+        return random.wrap_key_data(values, impl=random.key_impl(leaf))
     if is_from(leaf, "jax", "jaxlib"):
         return sys.modules["jax"].numpy.array(values, leaf.dtype)
     if is_from(leaf, "tensorflow"):
         tensor = sys.modules["tensorflow"].cast(values, leaf.dtype)
         return sys.modules["tensorflow"].Variable(tensor) if hasattr(leaf, "assign") else tensor
     return np.array(values, leaf.dtype) if hasattr(leaf, "dtype") else values.item()
+
+
+def _is_jax_key(value: Any) -> bool:
+    """Return whether this is one of JAX's typed random keys, which numpy cannot read."""
+    return is_from(value, "jax") and str(getattr(value, "dtype", "")).startswith("key<")
 
 
 def leaves(tree: Any, name: str = "") -> Iterator[tuple[str, Any]]:

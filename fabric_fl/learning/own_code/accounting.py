@@ -157,9 +157,9 @@ def _copy_of_counts(part: Part) -> Array | None:
 
 def _has_counted(before: Array | None, part: Part) -> bool:
     """Return whether a changed integer array is a counter: no element has fallen, or it is uint32 (a JAX key)."""
-    if before is None or before.dtype.kind == "b" or before.shape != part.shape:
+    if before is None or before.dtype.kind == "b" or before.shape != (after := as_array(part.value)).shape:
         return False
-    return before.dtype == np.uint32 or bool((as_array(part.value) >= before).all())
+    return before.dtype == np.uint32 or bool((after >= before).all())
 
 
 def _untied(before: Sequence[Part], after: Sequence[Part]) -> set[int]:

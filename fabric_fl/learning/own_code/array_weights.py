@@ -121,12 +121,13 @@ def _classify_array(name: str, leaf: Any) -> Role:
     kind = as_array(leaf).dtype.kind if isinstance(leaf, Number) or hasattr(leaf, "dtype") else "O"
     if kind not in "biuf":
         what = f"a {type(leaf).__name__}" if kind == "O" else f"an array of {leaf.dtype}"
-        where = "the model" if name == "weights" else repr(name)  # `leaves` gives that name to what is no container.
+        where = "the model" if name == "weights" else repr(name)  # What is no container has that name.
         raise ModelError(
             f"the weights cannot be read: {where} is no array of real numbers, but {what}",
             code="FL-MODEL-KIND",
-            remedy="Pass a Keras model, a torch.nn.Module, or lists and dicts of arrays, such as "
-            "[model.coef_, model.intercept_] of scikit-learn; see `fabric-fl docs own-code`. "
+            remedy="Pass a Keras model, a torch.nn.Module, a JAX pytree, or lists and dicts of arrays, such as "
+            "[model.coef_, model.intercept_] of scikit-learn, or what `init` returns in Flax Linen; see "
+            "`fabric-fl docs own-code`. "
             "To add a library, see `fabric-fl docs own-library`. "
             "Forests and boosted trees cannot be averaged: use the kind `trees` of `fabric-fl docs statistics`.",
         )

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from resume import PASSED_EARLIER
 
-LIBRARIES = {"torch": "PyTorch", "keras": "Keras 3", "opacus": "Opacus", "flower": "Flower"}
+LIBRARIES = {"torch": "PyTorch", "keras": "Keras 3", "opacus": "Opacus", "flower": "Flower", "jax": "JAX"}
 
 
 def libraries_of(file: Path) -> list[str]:

@@ -21,6 +21,7 @@ LIBRARIES = {
     "libraries/torch_opacus_cases.py": PASSES,
     "libraries/keras_cases.py": PASSES,
     "libraries/flower_cases.py": PASSES,
+    "libraries/jax_cases.py": PASSES,
 }
 
 

@@ -14,7 +14,7 @@ def raise_payment(export: Path, copy: Path, transaction: str, msp_id: str) -> Pa
     payment = re.compile(f'({transaction}.*?"payments":{{[^}}]*"{msp_id}":)[0-9]'.encode(), re.DOTALL)
 
     def change(name: str, content: bytes) -> bytes:
-        return payment.sub(rb"\g<1>9", content, count=1) if name.startswith("blocks/") else content
+        return payment.sub(rb"\g<1>9", content, count=1) if name == "blocks.bin" else content
 
     return _forge(export, copy, change)
 

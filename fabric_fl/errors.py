@@ -97,6 +97,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   └── OpenQuestionError            its owner must answer a question first
     ├── TaskFileError                    a task file is not valid
     ├── TaskNeededError                  an ended task's files cannot be freed now
+    ├── TemporarySpaceError              an export's blocks cannot be written to the temporary folder
     ├── UnknownNameError                 no organisation has this name
     └── WorkerError                      a process that aggregates or trains has failed
 """

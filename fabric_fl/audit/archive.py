@@ -1,4 +1,4 @@
-"""Write and read an audit export as a canonical POSIX tar archive, in which any changed byte is detected.
+"""Write and read an audit export as a canonical tar archive, in which any changed byte is detected.
 
 The contents determine every byte: the manifest comes first, and the other files follow in its order. Headers have no
 owner, time or mode, padding is zeros, and two empty blocks end the archive. So a changed byte contradicts either the
@@ -24,11 +24,15 @@ BLOCK = 512
 END = bytes(2 * BLOCK)
 MANIFEST = "manifest.json"
 SUM = "manifest.sha256"
+BLOCKS = "blocks.bin"
 _MAX_MANIFEST_BYTES = 1 << 25
-"""Maximum size of a manifest in bytes (about 200,000 files). Parsed JSON takes up to twenty times as much memory."""
-_MAX_MEMBER_BYTES = 1 << 27
-"""Maximum size in bytes of a member that is read into memory. gRPC delivers no block of more than 100 MiB to a peer."""
-_STREAMED = "blobs/"
+"""Maximum size of a manifest in bytes. Parsed JSON takes up to twenty times as much memory."""
+MAX_BLOBS = 180_000
+"""The number of blobs that a manifest can always list, with at most 180 bytes each, beside its other contents."""
+MAX_BYTES_IN_MEMORY = 1 << 27
+"""Maximum size in bytes of a file or block that is read into memory. gRPC delivers no block of more than 100 MiB."""
+_STREAMED = ("blobs/", BLOCKS)
+_MAX_USTAR_BYTES, _MAX_FILE_BYTES = 8**11 - 1, 2**63 - 1
 _CHUNK = 1 << 20
 
 
@@ -110,7 +114,7 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
         raise FabricFLError(
             f"the list of {len(listed)} files is too long for an export",
             code="FL-AUDIT-EXPORT-SIZE",
-            remedy="This channel has too many blocks to be exported. Audit it with `fabric-fl audit TASK`.",
+            remedy="Export the task without blobs, or audit it with `fabric-fl audit TASK`.",
         )
     with path.open("wb") as target:
         _write_tar_member(target, MANIFEST, manifest)
@@ -164,7 +168,7 @@ def _parse_file_list(files: Any) -> list[Member]:
         if {name: type(value) for name, value in file.items()} != {"name": str, "size": int, "sha256": str}:
             raise ValueError(f"{file} describes no file")
         _canonical_tar_header(file["name"], file["size"])
-        if file["size"] > _MAX_MEMBER_BYTES and not file["name"].startswith(_STREAMED):
+        if file["size"] > (_MAX_FILE_BYTES if file["name"].startswith(_STREAMED) else MAX_BYTES_IN_MEMORY):
             raise ValueError(f"{file} is too large for a file of its kind")
         members.append(Member(file["name"], 0, file["size"], file["sha256"]))
     if len({member.name for member in members}) != len(members):
@@ -214,10 +218,13 @@ def _read_header_size(file: BinaryIO, name: str) -> int | None:
 
 
 def _canonical_tar_header(name: str, size: int) -> bytes:
-    """Return the ustar header of a file in an audit export, which depends only on the file's name and size."""
+    """Return the tar header of a file in an audit export, which depends only on the file's name and size.
+
+    The ustar format ends at 8 GiB. A larger size is written in GNU's form, which common programs also read.
+    """
     member = tarfile.TarInfo(name)
     member.size = size
-    return member.tobuf(tarfile.USTAR_FORMAT, "ascii", "strict")
+    return member.tobuf(tarfile.GNU_FORMAT if size > _MAX_USTAR_BYTES else tarfile.USTAR_FORMAT, "ascii", "strict")
 
 
 def _write_tar_member(target: BinaryIO, name: str, content: bytes | Path) -> None:

@@ -9,6 +9,7 @@ namespace.
 from __future__ import annotations
 
 import datetime
+import tempfile
 from collections import Counter
 from collections.abc import Iterable, Iterator
 
@@ -17,7 +18,7 @@ from fabric_protos.common import common_pb2
 from fabric_protos.peer import transaction_pb2
 
 from fabric_fl.audit.changes import changed_records
-from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.finding import Finding, FirstFindings
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation, endorsed_level
 from fabric_fl.errors import FabricFLError
@@ -66,8 +67,20 @@ class NewerRulesError(FabricFLError):
     remedy = "Upgrade fabric-fl to the release that the network runs, and verify the export again."
 
 
+class TemporarySpaceError(FabricFLError):
+    """The temporary copy of a channel's blocks cannot be written."""
+
+    code = "FL-AUDIT-DISK"
+    remedy = "Set TMPDIR to a folder on a disk with free space for twice the channel's blocks, and try again."
+
+    def __init__(self, reason: object) -> None:
+        super().__init__(f"cannot keep the channel's blocks in {tempfile.gettempdir()}: {reason}")
+
+
 class Chain:
     """Validates a channel's blocks in order, from block 0, and rebuilds the world state.
+
+    Blocks, state, history and transaction IDs are kept in a temporary folder, so memory does not grow with the channel.
 
     Args:
         channel: Name of the channel.
@@ -82,6 +95,7 @@ class Chain:
         roots: By MSP ID, every root certificate so far, with the number of the block that introduced it.
         ledger: The ledger rebuilt from the blocks.
         tip: Hash of the latest block, which can be compared with a peer's.
+        tip_time: The newest time that a client stated in the latest block; None if there is none.
     """
 
     config: ChannelConfig
@@ -89,8 +103,9 @@ class Chain:
     def __init__(self, channel: str, chaincode: str) -> None:
         self.transactions = 0
         self.unjudged: Counter[tuple[str, str]] = Counter()
-        self.changes: list[Finding] = []
-        self.ledger = KVLedger.open(None, channel)
+        self.changes = FirstFindings()
+        self.tip_time: datetime.datetime | None = None
+        self.ledger = KVLedger.open(None, channel, on_disk=True)
         self.roots: dict[str, dict[x509.Certificate, int]] = {}
         self._channel = channel
         self._chaincode = chaincode
@@ -116,6 +131,7 @@ class Chain:
         where = f"block {number}"
         try:
             block = _parse_block(data)
+            self.tip_time = max(filter(None, map(_envelope_timestamp, block.data.data)), default=None)
             findings = self._apply_config_block(block) if number == 0 else list(self._check_metadata(block, where))
             findings += self._revalidate_and_commit(block, where)
         except ConfigUpdateRefused as error:
@@ -174,7 +190,7 @@ class Chain:
         """Add to `changes` the records that these transactions of the next block write wrongly."""
         for envelope in envelopes:
             with self.ledger.snapshot() as snapshot:
-                self.changes += changed_records(SnapshotState(snapshot, self._chaincode), envelope, self._level)
+                self.changes.extend(changed_records(SnapshotState(snapshot, self._chaincode), envelope, self._level))
 
     def _validation_codes(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
         """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
@@ -206,9 +222,8 @@ class Chain:
         ):
             if block.metadata.metadata[slot] and block_metadata(block, slot).value != expected:
                 yield Finding("orderer", None, f"metadata {slot} differs from what the orderer has signed", where)
-        moments = [moment for envelope in block.data.data if (moment := _envelope_timestamp(envelope))]
         for signer in signers:
-            yield from _check_certificate_period(signer, max(moments, default=None), "the orderer", where)
+            yield from _check_certificate_period(signer, self.tip_time, "the orderer", where)
 
     def _orderer_signatures(self, metadata: common_pb2.Metadata, header: bytes) -> Iterator[SignedData]:
         """Yield the orderers' signatures. Raft's carry a certificate, SmartBFT's a consenter ID from the config."""

@@ -10,12 +10,13 @@ from typing import Any
 
 from fabric_fl.aggregation import BlobError
 from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.progress import Notify, reported
 from fabric_fl.audit.replay import Replay
 from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound
 from fabric_fl.blobs import BlobCorruptError, BlobReader, BlobStoreError, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
-from fl_chaincode.records import COMMITTED
+from fl_chaincode.records import COMMITTED, RUNNING
 
 _EXPIRED_REASON = "its blobs are not kept any more"
 _WITHHELD_REASON = "its updates were left out, because the organisation that exported the task does not validate it"
@@ -51,15 +52,19 @@ class Recomputed:
         unchecked: All other committed rounds, each with the reason why it could not be recomputed.
         uncommitted: Results of checking the aborted and unfinished rounds.
         findings: Failed checks that concern the whole task or a round in `unchecked`.
+        has_ended: Whether the task had ended, and all its rounds were settled, by the last block.
     """
 
     rounds: tuple[RoundReplay, ...] = ()
     unchecked: tuple[UncheckedRound, ...] = ()
     uncommitted: tuple[UncommittedRound, ...] = ()
     findings: tuple[Finding, ...] = ()
+    has_ended: bool = False
 
 
-def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], directory: Path) -> Recomputed:
+def recompute(
+    ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], directory: Path, notify: Notify | None = None
+) -> Recomputed:
     """Recompute the rounds of the task in an audit export, and list those that cannot be checked.
 
     The export's manifest can claim that a round's updates were left out. Such a round is still recomputed if its inputs
@@ -70,6 +75,7 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
         reader: The export's blobs.
         about: The export's manifest.
         directory: Where recomputed models are written.
+        notify: Receives sentences about the progress.
 
     Raises:
         BlobStoreError: The recomputed models cannot be written.
@@ -81,13 +87,16 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
     uncommitted: list[UncommittedRound] = []
     committed: list[tuple[int, int]] = []
     models: dict[int, str] = {}
+    has_ended = False
     try:
         ledger.task(task)  # raises for an unknown task, which `rounds` does not
+        head = ledger.head(task)
+        has_ended = head.status != RUNNING and not head.unsettled
         committed = [(round_.number, round_.j) for round_ in ledger.rounds(task) if round_.status == COMMITTED]
         models |= {number: ledger.unmarked().model(task, j).digest for number, j in committed}
         if about["blobs"]:
             replay = Replay(ledger, reader, task, directory, is_executed=True)
-            for replayed in replay.rounds():
+            for replayed in reported(replay.rounds(), head.round, "checked {} rounds", notify):
                 if isinstance(replayed, UncommittedRound):
                     uncommitted.append(replayed)
                 elif replayed.recomputed is None and (replayed.number in withheld or replayed.past):
@@ -121,4 +130,4 @@ def recompute(ledger: FLLedger, reader: BlobReader, about: Mapping[str, Any], di
         for number, j in committed
         if number not in done
     ]
-    return Recomputed(tuple(rounds), tuple(rest), tuple(uncommitted), tuple(findings))
+    return Recomputed(tuple(rounds), tuple(rest), tuple(uncommitted), tuple(findings), has_ended)

@@ -9,8 +9,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from fabric_fl.aggregation import BlobError, BlobFile
+from fabric_fl.audit.archive import MAX_BLOBS
 from fabric_fl.audit.freed import summed_reveals
+from fabric_fl.audit.progress import Notify, reported
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
+from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
 from fl_chaincode.records import COMMITTED, Model, Round, Task
@@ -36,19 +39,25 @@ def validated_rounds(rounds: Iterable[Round], organisation: str | None) -> set[i
     return {round_.number for round_ in rounds if organisation is None or organisation in round_.validators}
 
 
-def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str | None = None) -> Blobs:
+def collect(
+    ledger: FLLedger, reader: BlobReader, task: Task, organisation: str | None = None, notify: Notify | None = None
+) -> Blobs:
     """Fetch the files that an audit export of a task needs: its initial model and the updates of its committed rounds.
 
     If `organisation` is given, only the updates of the rounds that it validated are fetched. For a round whose updates
     are omitted or unavailable, the committed model and optimiser state are fetched, so that an auditor can still
     recompute the next round.
+
+    Raises:
+        FabricFLError: The task has more files than an export can list (FL-AUDIT-EXPORT-SIZE). None was fetched.
     """
+    rounds = ledger.rounds(task.id)
+    own, withheld = validated_rounds(rounds, organisation), []
+    _require_listable(task, rounds, own)
     models = CommittedModels(ledger, reader, task, patience=0)
     collected = _BlobCollector(reader, models)
     collected.model(0, task.model.initial)
-    rounds = ledger.rounds(task.id)
-    own, withheld = validated_rounds(rounds, organisation), []
-    for round_ in rounds:
+    for round_ in reported(rounds, len(rounds), "collected the blobs of {} rounds", notify):
         if round_.status != COMMITTED:
             continue
         record = models.record(round_.j)
@@ -59,6 +68,18 @@ def collect(ledger: FLLedger, reader: BlobReader, task: Task, organisation: str 
         collected.model(round_.j, record.digest)
         collected.state(round_.j, record.state)
     return Blobs(dict(sorted(collected.files.items())), tuple(sorted(collected.missing)), tuple(withheld))
+
+
+def _require_listable(task: Task, rounds: Iterable[Round], own: set[int]) -> None:
+    """Raise unless a manifest can list each committed round's model, its state and, if it is in `own`, its updates."""
+    committed = (round_ for round_ in rounds if round_.status == COMMITTED)
+    count = 1 + sum(2 + (len(round_.selected) if round_.number in own else 0) for round_ in committed)
+    if count > MAX_BLOBS:
+        raise FabricFLError(
+            f"{task.id} has up to {count:,} updates, models and states, and an export can list {MAX_BLOBS:,}",
+            code="FL-AUDIT-EXPORT-SIZE",
+            remedy=f"Export it with --no-blobs, and recompute its rounds with `fabric-fl audit {task.id}`.",
+        )
 
 
 class _BlobCollector:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+
+_MAX_KEPT = 1000
 
 
 @dataclass(frozen=True)
@@ -24,3 +27,24 @@ class Finding:
     def __str__(self) -> str:
         who = f"{self.organisation}: " if self.organisation else ""
         return f"{self.where}: {who}{self.message}" if self.where else f"{who}{self.message}"
+
+
+class FirstFindings:
+    """The first thousand findings, followed by one that counts the rest. One forgery can fail every later block."""
+
+    def __init__(self) -> None:
+        self._kept: list[Finding] = []
+        self._omitted = 0
+
+    def extend(self, findings: Iterable[Finding]) -> None:
+        """Add findings, or only count them if enough are kept."""
+        for finding in findings:
+            if len(self._kept) < _MAX_KEPT:
+                self._kept.append(finding)
+            else:
+                self._omitted += 1
+
+    def __iter__(self) -> Iterator[Finding]:
+        yield from self._kept
+        if self._omitted:
+            yield Finding("chain", None, f"{self._omitted:,} further findings in later blocks are not listed")

@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import base64
+import datetime
 import re
+import sqlite3
 import tempfile
 from collections.abc import Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -13,19 +16,22 @@ from typing import Any
 from cryptography import x509
 
 from fabric_fl.audit.archive import MANIFEST, Archive, read
-from fabric_fl.audit.chain import Chain, ChainBroken, NewerRulesError
+from fabric_fl.audit.chain import Chain, ChainBroken, NewerRulesError, TemporarySpaceError
 from fabric_fl.audit.changes import changed_blob
 from fabric_fl.audit.coverage import Recomputed, UncheckedRound, recompute
 from fabric_fl.audit.export import ABOUT, SCHEMA
-from fabric_fl.audit.finding import Finding
+from fabric_fl.audit.export_blocks import block_files, read_blocks
+from fabric_fl.audit.finding import Finding, FirstFindings
+from fabric_fl.audit.progress import Notify, reported
 from fabric_fl.audit.rebuilt_state import derived_ledger
 from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound
 from fabric_fl.audit.roots import compare_roots, fingerprint, root_certificates
 from fabric_fl.blobs import BlobCorruptError, BlobReader, BlobStore, BlobStoreError
 from fabric_fl.ledger import FLLedger
+from hlf.ledger.kvledger import LedgerCorrupt
 
 _BLOB = re.compile("blobs/[0-9a-f]{64}")
-_ABOUT = {1: {name: kind for name, kind in ABOUT.items() if name != "withheld"}, SCHEMA: ABOUT}
+_ABOUT = {1: {name: kind for name, kind in ABOUT.items() if name != "withheld"}, 2: ABOUT, SCHEMA: ABOUT}
 
 
 @dataclass(frozen=True)
@@ -46,6 +52,9 @@ class Verification:
             its round.
         unjudged: How many transactions of other applications were accepted without being checked, by chaincode and
             reason.
+        tip_time: The time that clients stated in the last block. Nothing later is covered, such as a revocation.
+        has_ended: Whether the task had ended, and all its rounds were settled, by the last block. If not, it was still
+            running, or the exporter has left out its end.
     """
 
     about: Mapping[str, Any]
@@ -58,6 +67,8 @@ class Verification:
     roots: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     findings: tuple[Finding, ...] = ()
     unjudged: Mapping[tuple[str, str], int] = field(default_factory=dict)
+    tip_time: datetime.datetime | None = None
+    has_ended: bool = False
 
     @property
     def holds(self) -> bool:
@@ -66,17 +77,21 @@ class Verification:
         return not wrong and all(round_.identical for round_ in self.rounds)
 
 
-def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verification:
+def verify(
+    path: Path, roots: Sequence[x509.Certificate] | None = None, *, notify: Notify | None = None
+) -> Verification:
     """Verify an audit export offline: its archive, blocks and root certificates, and its task's rounds.
 
     Args:
         path: The file.
         roots: The root certificates that the auditor trusts, obtained independently. An empty list trusts none.
             With None, those of the channel's configurations are used, and the caller must compare their fingerprints.
+        notify: Receives a sentence about the progress every ten seconds.
 
     Raises:
         BlobStoreError: There is no disk space to unpack the export's blobs.
         NewerRulesError: The ledger needs a later release of fabric-fl, and nothing was wrong up to that block.
+        TemporarySpaceError: There is no disk space to rebuild the ledger.
     """
     archive = read(path)
     if archive.findings:
@@ -88,11 +103,11 @@ def verify(path: Path, roots: Sequence[x509.Certificate] | None = None) -> Verif
         return Verification(about, findings=(finding,))
     if {name: type(value) for name, value in about.items()} != expected or not _has_valid_lists(about):
         return Verification(about, findings=(Finding("file", None, "it is not a manifest of an export", MANIFEST),))
-    chain = Chain(about["channel"], about["chaincode"])
     try:
-        return _verify_blocks_and_rounds(archive, chain, roots)
-    finally:
-        chain.close()
+        with closing(Chain(about["channel"], about["chaincode"])) as chain:
+            return _verify_blocks_and_rounds(archive, chain, roots, notify)
+    except (sqlite3.OperationalError, LedgerCorrupt) as error:  # The ledger is new, so only its disk can be at fault.
+        raise TemporarySpaceError(error) from error
 
 
 def _has_valid_lists(about: Mapping[str, Any]) -> bool:
@@ -100,27 +115,34 @@ def _has_valid_lists(about: Mapping[str, Any]) -> bool:
     return all(type(number) is int for number in numbers) and all(isinstance(digest, str) for digest in digests)
 
 
-def _verify_blocks_and_rounds(archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | None) -> Verification:
+def _verify_blocks_and_rounds(
+    archive: Archive, chain: Chain, roots: Sequence[x509.Certificate] | None, notify: Notify | None
+) -> Verification:
     """Validate an intact export's blocks and root certificates, then recompute its task's rounds."""
-    about, blocks = archive.about, 0
-    findings, names = _check_contents(archive), archive.names("blocks")
+    about, blocks, of_blocks = archive.about, 0, FirstFindings()
+    findings = _check_contents(archive)
     try:
-        for number, name in enumerate(names):
-            findings += chain.add(number, archive.content(name))
+        for data in reported(read_blocks(archive), about["height"], "checked {} blocks", notify):
+            of_blocks.extend(chain.add(blocks, data))
             blocks += 1
     except ChainBroken as broken:
-        return Verification(about, blocks, chain.transactions, findings=(*findings, *chain.changes, broken.finding))
+        findings += [*of_blocks, *chain.changes, broken.finding]
+        return Verification(about, blocks, chain.transactions, findings=tuple(findings))
     except NewerRulesError:
+        findings += of_blocks
         # A forger must not be able to hide a finding behind a level that no release has.
         if roots is not None:  # A trusted root that the channel lacks so far can be that of a later member.
             findings += [finding for finding in compare_roots(chain.roots, roots) if finding.organisation]
         if not findings:
             raise
         return Verification(about, blocks, chain.transactions, findings=(*findings, *chain.changes))
+    if blocks != about["height"]:
+        findings.append(Finding("file", None, f"there are {blocks} blocks instead of {about['height']}", MANIFEST))
     if not blocks:
+        findings.append(Finding("file", None, "the first block is missing, so nothing can be checked", MANIFEST))
         return Verification(about, findings=tuple(findings))
-    findings += _check_roots(archive, chain, roots)
-    done = _recompute_rounds(archive, derived_ledger(chain.ledger, about["chaincode"]))
+    findings += [*of_blocks, *_check_roots(archive, chain, roots)]
+    done = _recompute_rounds(archive, derived_ledger(chain.ledger, about["chaincode"]), notify)
     return Verification(
         about=about,
         blocks=blocks,
@@ -132,23 +154,18 @@ def _verify_blocks_and_rounds(archive: Archive, chain: Chain, roots: Sequence[x5
         roots={msp_id: tuple(sorted(map(fingerprint, chain.roots[msp_id]))) for msp_id in sorted(chain.roots)},
         findings=(*findings, *chain.changes, *done.findings),
         unjudged=dict(chain.unjudged),
+        tip_time=chain.tip_time,
+        has_ended=done.has_ended,
     )
 
 
 def _check_contents(archive: Archive) -> list[Finding]:
-    """Return findings for unexpected and missing members of the archive."""
-    findings, height = [], archive.about["height"]
-    names = archive.names("blocks")
-    if len(names) != height or names != [f"blocks/{number:08d}.block" for number in range(height)]:
-        findings.append(Finding("file", None, f"there are {len(names)} blocks instead of {height}", MANIFEST))
-    if not names:
-        findings.append(Finding("file", None, "the first block is missing, so nothing can be checked", MANIFEST))
+    """Return findings for unexpected members of the archive."""
     blobs = {member for member in archive.members if _BLOB.fullmatch(member)} if archive.about["blobs"] else set()
-    known = {*names, *archive.names("certificates"), *blobs}
-    findings += [
+    known = {*block_files(archive), *archive.names("certificates"), *blobs}
+    return [
         Finding("file", None, "this is not part of an export", name) for name in archive.members if name not in known
     ]
-    return findings
 
 
 def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certificate] | None) -> list[Finding]:
@@ -161,7 +178,7 @@ def _check_roots(archive: Archive, chain: Chain, trusted: Sequence[x509.Certific
     return findings if trusted is None else [*findings, *compare_roots(chain.roots, trusted)]
 
 
-def _recompute_rounds(archive: Archive, ledger: FLLedger) -> Recomputed:
+def _recompute_rounds(archive: Archive, ledger: FLLedger, notify: Notify | None) -> Recomputed:
     """Unpack an export's blobs into a temporary store, and recompute its task's rounds from them."""
     with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
         store, findings = BlobStore(Path(folder) / "blobs"), []
@@ -176,5 +193,5 @@ def _recompute_rounds(archive: Archive, ledger: FLLedger) -> Recomputed:
             except OSError as error:
                 raise BlobStoreError(f"cannot unpack {name}: {error.strerror}") from error
             extracted.unlink()
-        done = recompute(ledger, BlobReader(store, {}), archive.about, Path(folder) / "replay")
+        done = recompute(ledger, BlobReader(store, {}), archive.about, Path(folder) / "replay", notify)
     return replace(done, findings=(*findings, *done.findings))

@@ -49,6 +49,10 @@ class _TaskOrCommand(Group):
         return at
 
 
+def _print_progress(sentence: str) -> None:
+    click.echo(sentence, err=True)
+
+
 @click.group(cls=_TaskOrCommand)
 def audit() -> None:
     """Recompute a task: `audit TASK` from the ledger and the stores, `audit verify FILE` from an export."""
@@ -90,9 +94,14 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
 @click.argument("task")
 @output_argument("file", click.Path(path_type=Path, dir_okay=False))
 @click.option("--no-blobs", is_flag=True, help="Leave the blobs out, for a reader who may not see updates.")
+@click.option(
+    "--until-task-end",
+    is_flag=True,
+    help="End at the task's last block. This is quicker on an old channel, but does not cover later revocations.",
+)
 @with_profile
 @with_output
-def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -> None:
+def export_(task: str, file: Path, no_blobs: bool, until_task_end: bool, profile: Path, out: Output) -> None:
     """Export the evidence for TASK to FILE: blocks, certificates and, if you validate the task, blobs."""
     from fabric_fl.audit import export
     from hlf.profile import ConnectionProfile
@@ -100,7 +109,16 @@ def export_(task: str, file: Path, no_blobs: bool, profile: Path, out: Output) -
     settings = ConnectionProfile.load(profile).participant
     with new_file(file) as target, open_session(profile) as session:
         reader = None if no_blobs else session.reader
-        done = export(session.network, settings.chaincode, task, target, reader, session.msp_id)
+        done = export(
+            session.network,
+            settings.chaincode,
+            task,
+            target,
+            reader,
+            session.msp_id,
+            until_task_end=until_task_end,
+            notify=_print_progress,
+        )
     value = {"file": str(file), "size": file.stat().st_size, **dataclasses.asdict(done)}
     held = f"no blobs ({done.without})" if done.without else f"{done.blobs} blobs"
     if done.withheld:
@@ -128,7 +146,7 @@ def verify_(file: Path, roots: Path | None, out: Output) -> None:
     from fabric_fl.audit.roots import read_roots
 
     with reserving_status_1():
-        checked = verify(file, None if roots is None else read_roots(roots))
+        checked = verify(file, None if roots is None else read_roots(roots), notify=_print_progress)
     out.table(
         ("WHAT", "WHERE", "WHO", "RESULT"), verified_rows(checked, compare=roots is None), verified_value(checked)
     )

@@ -55,15 +55,16 @@ class Database:
 
     Args:
         directory: The ledger's directory, created if absent. None keeps the ledger in memory until it is closed.
+        on_disk: Without a directory, use a temporary one in `TMPDIR` instead of memory. It is not synced.
 
     Raises:
         LedgerInUse: Another process has the ledger open.
         LedgerCorrupt: The file is not a ledger, or has another database schema.
     """
 
-    def __init__(self, directory: Path | None) -> None:
-        self.in_memory = directory is None
-        self._directory = _memory_directory() if directory is None else directory
+    def __init__(self, directory: Path | None, *, on_disk: bool = False) -> None:
+        self._is_temporary = directory is None
+        self._directory = _temporary_directory(on_disk=on_disk) if directory is None else directory
         self._directory.mkdir(parents=True, exist_ok=True)
         self._lock_file = _lock_ledger_directory(self._directory)
         self._path = self._directory / "ledger.sqlite3"
@@ -135,7 +136,7 @@ class Database:
             writer.execute("INSERT OR REPLACE INTO meta VALUES (?, ?)", (name, value))
 
     def close(self) -> None:
-        """Close the SQLite connections and release the directory's lock. An in-memory ledger's files are deleted."""
+        """Close the SQLite connections and release the directory's lock. A temporary ledger's files are deleted."""
         with self._readers_lock:
             if self._closed:
                 return
@@ -146,14 +147,14 @@ class Database:
         with self.write_lock:
             self.writer.close()
         self._lock_file.close()
-        if self.in_memory:
+        if self._is_temporary:
             shutil.rmtree(self._directory, ignore_errors=True)
 
     def _open_sqlite_connection(self) -> sqlite3.Connection:
         # Connections move between threads, but the pool and the write lock ensure one thread at a time.
         connection = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False, timeout=30)
         try:
-            connection.execute(f"PRAGMA synchronous={'OFF' if self.in_memory else 'FULL'}")
+            connection.execute(f"PRAGMA synchronous={'OFF' if self._is_temporary else 'FULL'}")
         except BaseException:
             connection.close()
             raise
@@ -179,18 +180,18 @@ def _lock_ledger_directory(directory: Path) -> IO[bytes]:
     return lock_file
 
 
-def _memory_directory() -> Path:
-    """Create a temporary directory for an in-memory ledger, in `/dev/shm` if that has enough free space."""
+def _temporary_directory(*, on_disk: bool) -> Path:
+    """Create a directory for a temporary ledger: in `/dev/shm` if that has enough free space, unless `on_disk`."""
     temporary = Path(tempfile.gettempdir())
     if portability.is_posix():
         for parent in {_SHARED_MEMORY, temporary}:
             _remove_abandoned(parent)
     has_room = os.access(_SHARED_MEMORY, os.W_OK) and shutil.disk_usage(_SHARED_MEMORY).free >= _MIN_FREE_BYTES
-    return Path(tempfile.mkdtemp(prefix=_PREFIX, dir=_SHARED_MEMORY if has_room else temporary))
+    return Path(tempfile.mkdtemp(prefix=_PREFIX, dir=_SHARED_MEMORY if has_room and not on_disk else temporary))
 
 
 def _remove_abandoned(parent: Path) -> None:
-    """Delete the temporary directories of in-memory ledgers that killed processes have left behind."""
+    """Delete the temporary directories of ledgers that killed processes have left behind."""
     for directory in parent.glob(f"{_PREFIX}*"):
         try:
             if time.time() - directory.stat().st_mtime > _ABANDONED_AFTER_S:

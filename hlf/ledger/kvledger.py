@@ -78,18 +78,19 @@ class KVLedger:
         self._commit_hash = _commit_hash_of(tip) if tip else b""
 
     @classmethod
-    def open(cls, directory: Path | None, channel_id: str) -> KVLedger:
+    def open(cls, directory: Path | None, channel_id: str, *, on_disk: bool = False) -> KVLedger:
         """Open or create a channel's ledger, verifying its hash chain if it was not closed properly.
 
         Args:
             directory: The ledger's directory. None keeps the ledger in memory.
             channel_id: The channel's name.
+            on_disk: Without a directory, use a temporary one in `TMPDIR` instead of memory.
 
         Raises:
             LedgerInUse: Another process has the ledger open.
             LedgerCorrupt: The ledger is damaged, or belongs to another channel.
         """
-        database = Database(directory)
+        database = Database(directory, on_disk=on_disk)
         try:
             ledger = cls(database, channel_id)
             ledger._check_and_mark_open()

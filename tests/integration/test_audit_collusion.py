@@ -10,10 +10,11 @@ from pathlib import Path
 
 import pytest
 from devnet_tasks import FOLDERS, ORGANISATIONS, Tasks, three_organisations
+from exported_blocks import blocks_of, with_blocks
 from fabric_protos.common import common_pb2
 from forged_transactions import Transaction, insider, node, rehashed
 
-from fabric_fl.audit import Verification, archive, export, verify
+from fabric_fl.audit import Verification, export, verify
 from fabric_fl.audit.chain import Chain
 from fabric_fl.audit.rebuilt_state import SnapshotState, derived_ledger
 from fabric_fl.audit.reexecute import describe_deviation
@@ -47,10 +48,7 @@ class Payment:
         """Write the export with a second transaction in the payment's block, all hashed and signed anew."""
         orderer = node(self.tasks, "orderer", "OrdererMSP")
         blocks = rehashed(self.blocks, self.block, lambda data: [*data, envelope], orderer)
-        read = archive.read(self.path)
-        files = {name: read.content(name) for name in read.members if not name.startswith("blocks/")}
-        archive.write(target, read.about, {f"blocks/{n:08d}.block": data for n, data in enumerate(blocks)} | files)
-        return target
+        return with_blocks(self.path, target, blocks)
 
     def signed(self, transaction: Transaction) -> bytes:
         """Return it as Org1MSP sends it and the peers of Org1MSP and Org2MSP, a majority, endorse it."""
@@ -92,17 +90,15 @@ def payment(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Payment]:
         path = tmp_path_factory.mktemp("payment") / "task-1.tar"
         with tasks.network.gateway("org1") as gateway:
             export(gateway.network("fl"), "fl", "task-1", path)
-        read = archive.read(path)
-        blocks = [read.content(name) for name in read.names("blocks")]
+        blocks = blocks_of(path)
         yield Payment(path, blocks, len(blocks) - 1, tasks)
 
 
 def balances(path: Path) -> dict[str, int]:
     """What the blocks give, whether or not they hold."""
-    read = archive.read(path)
     with closing(Chain("fl", "fl")) as chain:
-        for number, name in enumerate(read.names("blocks")):
-            chain.add(number, read.content(name))
+        for number, data in enumerate(blocks_of(path)):
+            chain.add(number, data)
         ledger = derived_ledger(chain.ledger, "fl")
         return {msp_id: ledger.balance(msp_id) for msp_id in ORGANISATIONS}
 

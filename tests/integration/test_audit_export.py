@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import os
+import resource
 import subprocess
 import sys
 import tarfile
+import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
@@ -15,6 +18,7 @@ import numpy as np
 import pytest
 from cryptography import x509
 from devnet_tasks import ORGANISATIONS, Tasks, three_organisations
+from exported_blocks import blocks_of, with_blocks
 from fabric_protos.common import common_pb2
 from fabric_protos.ledger.rwset.kvrwset import kv_rwset_pb2
 from faults import forged
@@ -27,6 +31,7 @@ from fabric_fl.audit.changes import CHANGED
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.errors import FabricFLError
 from fl_chaincode.levels import NEWEST_LEVEL
 from hlf.gateway import Network
 from hlf.ledger.rwset import TxRWSet
@@ -94,6 +99,72 @@ def test_exports_at_one_height_are_identical_for_all_organisations(
         network = gateway.network(tasks.network.channel)
         export(network, "fl", "task-1", tmp_path / "b.tar", reader_of(tasks, "Org3MSP"))
     assert (tmp_path / "b.tar").read_bytes() == exported.read_bytes()
+
+
+def test_an_export_until_the_tasks_end_has_its_last_record_and_does_not_grow(tasks: Tasks, tmp_path: Path) -> None:
+    tasks.create("short", rounds=1, k=2, min_updates=1)
+    tasks.finish("short")
+    with tasks.network.gateway("org2") as gateway:
+        network = gateway.network(tasks.network.channel)
+
+        def until_end() -> tuple[int, bytes]:
+            tasks.create(f"short-{network.height()}")  # Its name begins like the exported task's.
+            path = tmp_path / "short.tar"
+            done = export(network, "fl", "short", path, reader_of(tasks, "Org2MSP"), until_task_end=True)
+            verification = verify(path)
+            assert (verification.holds, verification.has_ended, len(verification.rounds)) == (True, True, 1)
+            return done.blocks, path.read_bytes()
+
+        finished, first = network.height(), until_end()
+        assert first[0] <= finished
+        assert until_end() == first
+        tasks.ledgers["Org1MSP"].withdraw_task("short", "it used the wrong column")
+        withdrawn = network.height()
+        assert until_end()[0] == withdrawn
+
+
+def test_export_and_verification_report_their_progress(
+    tasks: Tasks, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("fabric_fl.audit.progress._INTERVAL_S", 0)
+    said: list[str] = []
+    with tasks.network.gateway("org2") as gateway:
+        network, reader = gateway.network(tasks.network.channel), reader_of(tasks, "Org2MSP")
+        blocks = export(network, "fl", "task-1", tmp_path / "a.tar", reader, notify=said.append).blocks
+    verify(tmp_path / "a.tar", notify=said.append)
+    assert {f"read 3 of {blocks} blocks", f"checked 3 of {blocks} blocks"} <= set(said)
+    assert {"collected the blobs of 1 of 2 rounds", "checked 1 of 2 rounds"} <= set(said)
+
+
+def test_too_many_blobs_are_rejected_before_any_is_fetched(
+    tasks: Tasks, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("fabric_fl.audit.export_blobs.MAX_BLOBS", 4)
+    monkeypatch.delattr(BlobReader, "fetch")
+    with tasks.network.gateway("org2") as gateway:
+        network = gateway.network(tasks.network.channel)
+        with pytest.raises(FabricFLError, match="task-1 has up to 9 updates, models and states"):  # 1 + 2 * (2 + 2)
+            export(network, "fl", "task-1", tmp_path / "a.tar", reader_of(tasks, "Org2MSP"))
+        assert not (tmp_path / "a.tar").exists()
+        export(network, "fl", "task-1", tmp_path / "a.tar")
+
+
+def test_verify_rebuilds_the_ledger_in_the_temporary_folder_and_reports_a_lack_of_space(
+    exported: Path, tmp_path: Path
+) -> None:
+    def limit_files() -> None:
+        resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
+
+    command = [sys.executable, "-B", "-m", "fabric_fl.cli", "audit", "verify", exported]
+    environment = os.environ | {"TMPDIR": str(tmp_path)}
+    done = subprocess.run(command, env=environment, preexec_fn=limit_files, capture_output=True, text=True, check=False)
+    assert done.returncode == 4
+    assert done.stderr.startswith(f"error FL-AUDIT-DISK: cannot keep the channel's blocks in {tmp_path}: ")
+    assert not list(tmp_path.iterdir())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(tempfile, "tempdir", str(tmp_path))
+        with closing(Chain("fl", "fl")):
+            assert list(tmp_path.glob("*/ledger.sqlite3"))
 
 
 class Busy:
@@ -266,31 +337,31 @@ def test_a_byte_of_a_block_is_found_though_the_manifest_was_written_anew(
 ) -> None:
     record_property("count", RESEALED)
     random = np.random.default_rng(1)
-    blocks = archive.read(exported).names("blocks")
-    for name in random.choice(blocks[1:], RESEALED):
-        content = bytearray(archive.read(exported).content(str(name)))
+    blocks = blocks_of(exported)
+    for number in map(int, random.integers(1, len(blocks), RESEALED)):
+        content = bytearray(blocks[number])
         at = int(random.integers(len(content)))
         content[at] ^= 1 << int(random.integers(8))
-        verification = verify(resealed(exported, tmp_path / "changed.tar", str(name), bytes(content)))
-        assert not verification.holds, (name, at)
-        number = int(Path(str(name)).stem)
+        verification = verify(with_block(exported, tmp_path / "changed.tar", number, bytes(content)))
+        assert not verification.holds, (number, at)
         # what a header commits to shows at the block after it, which names it
         first = next(finding for finding in verification.findings if finding.what != CHANGED)
-        assert first.where.split(",")[0] in (f"block {number}", f"block {number + 1}"), (name, at)
+        assert first.where.split(",")[0] in (f"block {number}", f"block {number + 1}"), (number, at)
 
 
-def parsed(path: Path, number: int) -> common_pb2.Block:
-    return common_pb2.Block.FromString(archive.read(path).content(f"blocks/{number:08d}.block"))
+def with_block(source: Path, target: Path, number: int, block: bytes) -> Path:
+    blocks = blocks_of(source)
+    blocks[number] = block
+    return with_blocks(source, target, blocks)
 
 
 @pytest.mark.parametrize("slot", [SIGNATURES, TRANSACTIONS_FILTER, COMMIT_HASH])
 def test_changed_block_metadata_is_found(exported: Path, tmp_path: Path, slot: int) -> None:
-    block = parsed(exported, 4)
+    block = common_pb2.Block.FromString(blocks_of(exported)[4])
     metadata = bytearray(block.metadata.metadata[slot])
     metadata[-1] ^= 1
     block.metadata.metadata[slot] = bytes(metadata)
-    name = "blocks/00000004.block"
-    verification = verify(resealed(exported, tmp_path / "changed.tar", name, block.SerializeToString()))
+    verification = verify(with_block(exported, tmp_path / "changed.tar", 4, block.SerializeToString()))
     kinds = {SIGNATURES: "orderer", TRANSACTIONS_FILTER: "flags", COMMIT_HASH: "state"}
     assert verification.findings[0].what == kinds[slot]
     assert verification.findings[0].where.startswith("block 4")
@@ -301,10 +372,9 @@ Judge = Callable[[TxRWSet], str | None]
 
 def writing_calls(path: Path) -> Iterator[tuple[TxRWSet, kv_rwset_pb2.KVRWSet, Judge]]:
     """Yield what each valid call that writes read and wrote, its part of the contract's, and how that is judged."""
-    read = archive.read(path)
-    with closing(Chain(read.about["channel"], "fl")) as chain:
-        for number, name in enumerate(read.names("blocks")):
-            block = common_pb2.Block.FromString(read.content(name))
+    with closing(Chain("fl", "fl")) as chain:
+        for number, data in enumerate(blocks_of(path)):
+            block = common_pb2.Block.FromString(data)
             envelope = unpack_envelope(block.data.data[0])
             if envelope.channel_header.type == common_pb2.ENDORSER_TRANSACTION:
                 call = unpack_transaction(envelope.payload.data)
@@ -321,7 +391,7 @@ def writing_calls(path: Path) -> Iterator[tuple[TxRWSet, kv_rwset_pb2.KVRWSet, J
 
                         assert judge(rwset) is None
                         yield rwset, own[0], judge
-            assert chain.add(number, read.content(name)) == []
+            assert chain.add(number, data) == []
 
 
 def test_an_endorsed_write_that_the_contract_does_not_make_is_named(exported: Path) -> None:

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from exported_blocks import blocks_of, with_blocks
 from fabric_programs import needs_fabric
 from fabric_protos.common import common_pb2
 from task_processes import finish, running_network
 
-from fabric_fl.audit import archive, export, verify
+from fabric_fl.audit import export, verify
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.network.consortium import Consortium
 from hlf.gateway import connect
@@ -34,10 +35,8 @@ def test_an_export_from_fabric_verifies_and_a_changed_block_is_found(tmp_path: P
     assert [round_.recomputed for round_ in verification.rounds] == committed[1:]
     assert verification.holds
 
-    read = archive.read(tmp_path / "audited.tar")
-    files = {name: read.content(name) for name in read.members}
-    name = read.names("blocks")[-2]
-    block = common_pb2.Block.FromString(files[name])
+    *earlier, changed, last = blocks_of(tmp_path / "audited.tar")
+    block = common_pb2.Block.FromString(changed)
     block.data.data[0] = block.data.data[0][:-1] + bytes([block.data.data[0][-1] ^ 1])
-    archive.write(tmp_path / "changed.tar", read.about, files | {name: block.SerializeToString()})
-    assert verify(tmp_path / "changed.tar").findings[0].where == f"block {int(Path(name).stem)}"
+    with_blocks(tmp_path / "audited.tar", tmp_path / "changed.tar", [*earlier, block.SerializeToString(), last])
+    assert verify(tmp_path / "changed.tar").findings[0].where == f"block {len(earlier)}"

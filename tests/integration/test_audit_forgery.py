@@ -15,6 +15,7 @@ from typing import Any
 import numpy as np
 import pytest
 from devnet_tasks import FOLDERS, ORGANISATIONS, Tasks, three_organisations
+from exported_blocks import blocks_of, with_blocks
 from fabric_protos.common import common_pb2
 from forged_transactions import Transaction, insider, node, rehashed, replacing
 from soaking import times
@@ -28,6 +29,7 @@ from hlf.ledger.kvledger import KVLedger
 from hlf.ledger.rwset import RWSetBuilder, RWSetError, TxRWSet
 from hlf.profile import ConnectionProfile
 from hlf.protoutil import (
+    COMMIT_HASH,
     TRANSACTIONS_FILTER,
     MalformedMessage,
     block_header_hash,
@@ -63,14 +65,11 @@ class Exported:
 
     @property
     def blocks(self) -> list[bytes]:
-        return [content for name, content in self.files.items() if name.startswith("blocks/")]
+        return blocks_of(self.path)
 
     def resealed(self, target: Path, blocks: list[bytes], **about: Any) -> Path:
         """Write an export of other blocks, manifest and all."""
-        rest = {name: content for name, content in self.files.items() if not name.startswith("blocks/")}
-        named = {f"blocks/{number:08d}.block": data for number, data in enumerate(blocks)}
-        archive.write(target, {**self.about, "height": len(blocks), **about}, named | rest)
-        return target
+        return with_blocks(self.path, target, blocks, **about)
 
 
 @pytest.fixture(scope="module")
@@ -89,8 +88,7 @@ def exported(tasks: Tasks, tmp_path_factory: pytest.TempPathFactory) -> Exported
     read = archive.read(path)
     files = {name: read.content(name) for name in read.members}
     places = []
-    for name in read.names("blocks")[1:]:
-        block = common_pb2.Block.FromString(files[name])
+    for block in map(common_pb2.Block.FromString, blocks_of(path)[1:]):
         for index, data in enumerate(block.data.data):
             call = unpack_transaction(unpack_envelope(data).payload.data)
             args = [argument.decode(errors="replace") for argument in call.spec.input.args]
@@ -435,10 +433,16 @@ def test_an_export_stripped_of_its_blobs_has_its_rounds_reported_as_unchecked(
     }
 
 
-def test_an_export_of_schema_1_is_verified_as_it_was(exported: Exported, tmp_path: Path) -> None:
-    about = {name: value for name, value in exported.about.items() if name != "withheld"} | {"schema": 1}
-    archive.write(tmp_path / "old.tar", about, exported.files)
-    assert [round_.identical for round_ in verify(tmp_path / "old.tar").rounds] == [True, True]
+def test_exports_of_schemas_1_and_2_are_verified_as_they_were(exported: Exported, tmp_path: Path) -> None:
+    files = {f"blocks/{number:08d}.block": data for number, data in enumerate(exported.blocks)}
+    files |= {name: content for name, content in exported.files.items() if name != "blocks.bin"}
+    first = {name: value for name, value in exported.about.items() if name != "withheld"} | {"schema": 1}
+    for about in (first, {**exported.about, "schema": 2}):
+        archive.write(tmp_path / "old.tar", about, files)
+        verification = verify(tmp_path / "old.tar")
+        assert (verification.findings, [round_.identical for round_ in verification.rounds]) == ((), [True, True])
+    archive.write(tmp_path / "both.tar", exported.about, files | exported.files)
+    assert {finding.message for finding in verify(tmp_path / "both.tar").findings} == {"this is not part of an export"}
     archive.write(tmp_path / "mixed.tar", {**exported.about, "schema": 1}, exported.files)
     assert [finding.message for finding in verify(tmp_path / "mixed.tar").findings] == [
         "it is not a manifest of an export"
@@ -450,3 +454,24 @@ def test_an_export_that_claims_blobs_but_has_none_is_a_finding(exported: Exporte
     archive.write(tmp_path / "none.tar", exported.about, files)
     verification = verify(tmp_path / "none.tar")
     assert [finding.what for finding in verification.findings] == ["task"]
+
+
+def test_the_recipient_is_told_if_an_exporter_cuts_off_the_tasks_end(exported: Exported, tmp_path: Path) -> None:
+    cut = exported.resealed(tmp_path / "cut.tar", exported.blocks[: exported.block])
+    verdict = run("verify", cut).splitlines()[-1]
+    assert "1 of 1 committed rounds were recomputed; the task had not ended" in verdict
+    assert f"Revocations and anything else after block {exported.block - 1} of 20" in verdict
+    assert verify(exported.path).has_ended
+
+
+def test_only_the_first_findings_about_blocks_are_kept(
+    exported: Exported, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("fabric_fl.audit.finding._MAX_KEPT", 2)
+    blocks = [common_pb2.Block.FromString(data) for data in exported.blocks]
+    for block in blocks[1:8]:
+        block.metadata.metadata[COMMIT_HASH] = b""
+    forged = exported.resealed(tmp_path / "forged.tar", [block.SerializeToString() for block in blocks])
+    first, second, rest = verify(forged).findings
+    assert (first.where, second.where) == ("block 1", "block 2")
+    assert rest.message == "5 further findings in later blocks are not listed"

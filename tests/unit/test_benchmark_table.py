@@ -16,6 +16,7 @@ def test_the_page_shows_the_results_that_are_committed():
     assert results.block("costs", results.cost_tables()) in results.MANUAL.read_text()
     for name, text in results.large_model_tables().items():
         assert results.block(name, text) in results.LARGE_MODELS.read_text()
+    assert results.block("old export", results.old_export_table()) in results.VERIFICATION.read_text()
 
 
 def test_the_page_shows_only_results_of_the_manuals_commit_and_names_it(tmp_path, monkeypatch):

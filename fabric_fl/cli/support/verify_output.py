@@ -40,6 +40,8 @@ def verified_value(verification: Verification) -> dict[str, Any]:
         "blocks": verification.blocks,
         "transactions": verification.transactions,
         "tip": verification.tip,
+        "tip_time": verification.tip_time and verification.tip_time.isoformat(),
+        "ended": verification.has_ended,
         "roots": {msp_id: list(digests) for msp_id, digests in verification.roots.items()},
         "findings": [dataclasses.asdict(finding) for finding in verification.findings],
         "rounds": [{**dataclasses.asdict(round_), "identical": round_.identical} for round_ in verification.rounds],
@@ -113,7 +115,13 @@ def _verdict_scope(verification: Verification, compare: bool) -> str:
     clauses = [
         f"{len(verification.rounds)} of {count} committed rounds were recomputed" if count else "no round was committed"
     ]
+    if verification.holds and not verification.has_ended:
+        clauses.append("the task had not ended, so its later rounds and payments are not covered")
     if compare:
         clauses.append("compare the roots above with those that you know")
-    proven = f". {NOT_PROVEN}" if verification.holds and count else ""
-    return "; ".join(clauses) + proven
+    if not verification.holds:
+        return "; ".join(clauses)
+    # No file can show that its chain is complete, so this is said whatever the exporter claims.
+    dated = f" of {verification.tip_time:%Y-%m-%d}" if verification.tip_time else ""
+    later = f"Revocations and anything else after block {verification.blocks - 1}{dated} are not covered."
+    return f"{'; '.join(clauses)}. {later}" + (f" {NOT_PROVEN}" if count else "")

@@ -23,6 +23,7 @@ from soaking import fuzz
 from fabric_fl.audit import archive, verify
 from fabric_fl.audit.export import SCHEMA
 from fabric_fl.errors import FabricFLError
+from fl_chaincode import canonical
 
 ABOUT: dict[str, Any] = {
     "blobs": True,
@@ -34,7 +35,7 @@ ABOUT: dict[str, Any] = {
     "task": "task-1",
     "withheld": [],
 }
-FILES = {"blocks/00000000.block": b"no block", "blobs/" + "a" * 64: b"", "certificates/Org1MSP.pem": b"x" * 512}
+FILES = {"blocks.bin": b"no block", "blobs/" + "a" * 64: b"", "certificates/Org1MSP.pem": b"x" * 512}
 
 
 @pytest.fixture(scope="module")
@@ -172,11 +173,32 @@ def test_a_manifest_that_would_fill_the_memory_is_not_parsed(tmp_path: Path) -> 
     assert finding.where == "byte 0"
 
 
-def test_only_blobs_may_exceed_the_size_limit_of_members(tmp_path: Path) -> None:
+def test_only_streamed_files_may_exceed_the_size_limit_of_members(tmp_path: Path) -> None:
     for name, complaint in (("blocks/00000000.block", "not a manifest"), ("blobs/" + "a" * 64, "the header of blobs")):
         listed = [{"name": name, "sha256": "0" * 64, "size": (1 << 27) + 1}]
         with_manifest(tmp_path / "large.tar", json.dumps({**ABOUT, "files": listed}, sort_keys=True).encode())
         assert complaint in verify(tmp_path / "large.tar").findings[0].message
+
+
+def test_a_file_of_more_than_8_gib_has_a_header_that_tar_reads(tmp_path: Path) -> None:
+    size = 9 << 30
+    (tmp_path / "large.tar").write_bytes(archive._canonical_tar_header("blocks.bin", size))
+    os.truncate(tmp_path / "large.tar", size + 3 * 512)  # of holes
+    listed = subprocess.run(["tar", "tvf", tmp_path / "large.tar"], capture_output=True, text=True, check=True).stdout
+    assert str(size) in listed.split()
+
+
+def test_a_manifest_has_room_for_the_most_blobs() -> None:
+    entry = canonical.encode({"name": "blobs/" + "a" * 64, "sha256": "a" * 64, "size": 10**13 - 1}) + b","
+    assert archive.MAX_BLOBS * len(entry) + 1_000_000 < archive._MAX_MANIFEST_BYTES
+
+
+@pytest.mark.parametrize("content", [b"\0", b"\0\0\0\3ab", b"\xff\xff\xff\xff"])
+def test_an_impossible_length_of_a_block_is_a_finding(tmp_path: Path, content: bytes) -> None:
+    archive.write(tmp_path / "export.tar", {**ABOUT, "height": 1}, {"blocks.bin": content})
+    with at_most(4 << 20):
+        (finding,) = verify(tmp_path / "export.tar").findings
+    assert (finding.what, finding.where) == ("file", "block 0")
 
 
 def test_blob_is_extracted_without_being_loaded_into_memory(tmp_path: Path) -> None:

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
 from devnet_ledgers import CHAINCODE, CHANNEL, organizations
+from exported_blocks import block_file
 from fabric_protos.common import common_pb2, configtx_pb2, configuration_pb2, policies_pb2
 from fabric_protos.msp import msp_config_pb2, msp_principal_pb2
 from fabric_protos.peer import policy_pb2
@@ -247,7 +248,7 @@ def test_every_root_that_ever_counted_has_to_be_one_that_the_reader_trusts(chain
     chain.configure(configupdate.dismiss("Org3MSP"))
     judge, _ = judged(chain.blocks)
     judge.close()
-    files = {f"blocks/{number:08d}.block": data for number, data in enumerate(chain.blocks)}
+    files = block_file(chain.blocks)
     about = {
         "blobs": False,
         "chaincode": CHAINCODE,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +19,7 @@ from fabric_fl.reporting.caveat import NOT_PROVEN
 
 ROOT = "ab" * 32
 ABOUT = {"missing": [], "withheld": []}
+LATER = "Revocations and anything else after block 8 of 2026-03-01 are not covered."
 
 
 @pytest.fixture
@@ -25,7 +27,9 @@ def exports(clients: Any, monkeypatch: pytest.MonkeyPatch) -> list[tuple[Any, ..
     """What `audit export` asks for, in the place of a network with blocks."""
     asked: list[tuple[Any, ...]] = []
 
-    def export(network: Any, chaincode: str, task: str, path: Path, reader: Any, organisation: str) -> Exported:
+    def export(
+        network: Any, chaincode: str, task: str, path: Path, reader: Any, organisation: str, **_: Any
+    ) -> Exported:
         asked.append((task, organisation, reader is not None))
         path.write_bytes(b"all of it")
         return Exported(9, 5, ("f" * 64,), (2, 3), "")
@@ -77,20 +81,25 @@ def verification(*findings: Finding, rounds: int = 0, unchecked: int = 0, tip: s
     others = tuple(
         UncheckedRound(number, number, "2" * 64, "why") for number in range(rounds + 1, rounds + unchecked + 1)
     )
-    return Verification(ABOUT, 9, 12, right, others, (), tip, {"Org1MSP": (ROOT,)}, findings)
+    date = datetime(2026, 3, 1, tzinfo=UTC)
+    return Verification(ABOUT, 9, 12, right, others, (), tip, {"Org1MSP": (ROOT,)}, findings, {}, date, has_ended=True)
 
 
 @pytest.mark.parametrize(
     ("verified", "verdict", "extent"),
     [
-        (verification(rounds=2), "holds", f"2 of 2 committed rounds were recomputed. {NOT_PROVEN}"),
+        (verification(rounds=2), "holds", f"2 of 2 committed rounds were recomputed. {LATER} {NOT_PROVEN}"),
         (
             verification(rounds=1, unchecked=2),
             "the chain holds",
-            f"1 of 3 committed rounds were recomputed. {NOT_PROVEN}",
+            f"1 of 3 committed rounds were recomputed. {LATER} {NOT_PROVEN}",
         ),
-        (verification(unchecked=1), "the chain holds", f"0 of 1 committed rounds were recomputed. {NOT_PROVEN}"),
-        (verification(), "holds", "no round was committed"),
+        (
+            verification(unchecked=1),
+            "the chain holds",
+            f"0 of 1 committed rounds were recomputed. {LATER} {NOT_PROVEN}",
+        ),
+        (verification(), "holds", f"no round was committed. {LATER}"),
         (
             verification(Finding("flags", None, "no"), rounds=1),
             "DOES NOT HOLD",

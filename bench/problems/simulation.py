@@ -100,7 +100,10 @@ def _advantages(
     def of(member: int) -> int | None:
         others = np.average(np.delete(changes, member, 0), 0, np.delete(sizes, member)).astype(np.float32)
         return own_advantage(
-            weights, -changes[member], -others, lambda flat: float(network.loss(flat, *holdouts[member]))
+            weights.copy,
+            lambda: -changes[member],
+            lambda: -others,
+            lambda flat: float(network.loss(flat, *holdouts[member])),
         )
 
     return [of(member) for member in range(len(holdouts))]

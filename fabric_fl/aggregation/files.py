@@ -13,9 +13,11 @@ from io import FileIO
 from pathlib import Path
 
 import numpy as np
+import numpy.typing as npt
 
 from fabric_fl.aggregation.codec import Blob, ModelBlob, StateBlob, chunks, decode_model, decode_state
 from fabric_fl.aggregation.errors import SIZE, BlobError
+from fabric_fl.aggregation.tensors import Layout
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import sync
 
@@ -68,11 +70,26 @@ def file_digest(file: FileIO) -> str:
 def read_verified(file: BlobFile) -> memoryview:
     """Return a blob's bytes after verifying their digest, unless the file is unchanged since it was last verified.
 
-    The buffer is allocated by numpy, which gets huge pages from the kernel. For a large model, a page fault every 4 KB
-    would take longer than the read.
-
     Raises:
         BlobError: Size or digest differ, or the file cannot be read.
+    """
+    memory = _read_verified_array(file)
+    memory.flags.writeable = False
+    return memory.data
+
+
+def read_flat_weights(file: BlobFile) -> tuple[Layout, npt.NDArray[np.float32]]:
+    """Return a model's layout, and all its weights as one writable array, without a second copy in memory."""
+    memory = _read_verified_array(file)
+    layout = decode_model(memory.data).layout
+    return layout, memory[file.size - 4 * layout.size :].view("<f4")  # The tensors end the file, in model order.
+
+
+def _read_verified_array(file: BlobFile) -> npt.NDArray[np.uint8]:
+    """Read and verify a blob as `read_verified` does.
+
+    The buffer is allocated by numpy, which gets huge pages from the kernel. For a large model, a page fault every 4 KB
+    would take longer than the read.
     """
     try:
         with open_blob(file.path, file.size) as opened:
@@ -83,8 +100,7 @@ def read_verified(file: BlobFile) -> memoryview:
         raise BlobError(f"{file.path} cannot be read: {error.strerror}", code="FL-BLOB-UNREADABLE") from error
     if not (is_complete and (unchanged or hashlib.sha256(memory.data).hexdigest() == file.digest)):
         raise BlobError(f"{file.path} does not have the digest {file.digest}", code="FL-BLOB-DIGEST")
-    memory.flags.writeable = False
-    return memory.data
+    return memory
 
 
 def read_model(path: Path, digest: str, size: int, verified: Fingerprint | None = None) -> ModelBlob:

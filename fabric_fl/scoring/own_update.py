@@ -13,11 +13,14 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
-from fabric_fl.aggregation import ModelBlob, RoundInputs
+from fabric_fl.aggregation import Layout, ModelBlob, RoundInputs
 from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED
 from fabric_fl.learning.own_code.architecture import KIND, Architecture
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.scoring.updates import Float32, Held, Row
+from fabric_fl.scoring.updates import Float32, Held, Row, flat_weights
+
+Vector = Callable[[], Float32]
+"""A function that returns a vector in a new array. A large model's vectors do not all fit into memory at once."""
 
 if TYPE_CHECKING:
     from fl_chaincode.records import Task
@@ -38,7 +41,7 @@ def _is_personalised(task: Task) -> bool:
     return bool(task.own or (task.model.kind == KIND and Architecture.from_text(task.model.architecture).local))
 
 
-def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callable[[Float32], float]) -> int | None:
+def own_advantage(weights: Vector, own: Vector, others: Vector, loss: Callable[[Float32], float]) -> int | None:
     """Return by how much a member's own update lowers its held-out loss more than the others' mean update does.
 
     The longer update is first shortened to the other's length, because more records or a higher learning rate make an
@@ -53,13 +56,14 @@ def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callabl
     Returns:
         100 times the logarithm of the two losses' ratio; None if an update is zero, or a loss is not positive.
     """
-    lengths = [math.sqrt(np.einsum("i,i", update, update, dtype=np.float64)) for update in (own, others)]
+    lengths = [_length(update()) for update in (own, others)]
     if not all(0 < length < math.inf for length in lengths):
         return None
 
-    def loss_after(update: Float32, length: float) -> float:
-        moved = update * np.float32(-min(lengths) / length)
-        moved += weights  # In place, which saves a copy of a large model.
+    def loss_after(update: Vector, length: float) -> float:
+        moved = update()
+        moved *= np.float32(-min(lengths) / length)
+        moved += weights()
         return loss(moved)
 
     mine, theirs = map(loss_after, (own, others), lengths)
@@ -68,10 +72,14 @@ def own_advantage(weights: Float32, own: Float32, others: Float32, loss: Callabl
     return round(100 * (math.log(theirs) - math.log(mine)))
 
 
+def _length(vector: Float32) -> float:
+    return math.sqrt(np.einsum("i,i", vector, vector, dtype=np.float64))
+
+
 def advantage_in_round(
     inputs: RoundInputs,
     rows: Sequence[Row],
-    base: ModelBlob,
+    layout: Layout,
     member: str,
     unmasked: Float32 | None,
     loss: Callable[[ModelBlob], float],
@@ -81,7 +89,7 @@ def advantage_in_round(
     Args:
         inputs: The inputs of the round's aggregation.
         rows: The included updates, or their masking groups.
-        base: The model from which the round began.
+        layout: The names and shapes of the model's tensors.
         member: The MSP ID of the member that measures.
         unmasked: In a masked round, that member's flat update as it went into the sum; None if a restart has lost it.
         loss: Returns a model's held-out loss.
@@ -91,14 +99,21 @@ def advantage_in_round(
         return None
     if unmasked is not None and not unmasked.any():  # Publishing nothing would reveal that its masked update is zero.
         return 0
-    updates = Held().updates(rows, base.layout.size, inputs.bound if inputs.groups else None, base.layout)
+    updates = Held().updates(rows, layout.size, inputs.bound if inputs.groups else None, layout)
     unit, theirs = 2.0**-inputs.f, sum(examples.values()) - examples[member]
     shares = np.array([sum(update.num_examples for update in row) / theirs for row in rows])
-    if unmasked is None:
-        is_own = np.array([row[0].participant == member for row in rows])
-        own, others = updates.combined(unit * is_own), updates.combined(unit * shares * ~is_own)
-    else:
-        own, others = unmasked, updates.combined(unit * shares)
-        others -= own * np.float32(examples[member] / theirs)
-    weights = base.tensors.flat().astype(np.float32, copy=False)
-    return own_advantage(weights, own, others, lambda flat: loss(ModelBlob(base.layout.split(flat))))
+    is_own = np.array([row[0].participant == member for row in rows])
+
+    def own() -> Float32:
+        return updates.combined(unit * is_own) if unmasked is None else unmasked.copy()
+
+    def others() -> Float32:
+        if unmasked is None:
+            return updates.combined(unit * shares * ~is_own)
+        mean = unmasked * np.float32(-examples[member] / theirs)
+        updates.add_combined(unit * shares, mean)
+        return mean
+
+    return own_advantage(
+        lambda: flat_weights(inputs.model)[1], own, others, lambda flat: loss(ModelBlob(layout.split(flat)))
+    )

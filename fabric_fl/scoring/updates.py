@@ -14,6 +14,7 @@ import numpy.typing as npt
 from threadpoolctl import ThreadpoolController
 
 from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, UpdateInput, read_model
+from fabric_fl.aggregation.files import read_flat_weights
 from fabric_fl.aggregation.masking.sums import masked_group
 from fabric_fl.aggregation.quantisation import Int32
 from fabric_fl.aggregation.values import open_values
@@ -26,6 +27,9 @@ Block = tuple[int, Float32]
 Row = tuple[UpdateInput, ...]
 """One unmasked update, or all masked updates of a group."""
 
+Base = ModelBlob | BlobFile
+"""The model from which a round began: in memory, or the file of a large one, which is read whenever it is needed."""
+
 BLOCK = 1 << 13
 """Columns per block: few enough to fit a core's cache, and to be summed accurately in float32."""
 
@@ -33,6 +37,13 @@ MAX_CACHED_ELEMENTS = 1 << 24
 """Elements of all updates together that are kept in memory, 64 MB of float32."""
 
 _PIECE = 1 << 16  # elements read at a time when filling the cache
+
+
+def flat_weights(base: Base) -> tuple[Layout, Float32]:
+    """Return a model's layout, and its weights in a new flat array that the caller may change."""
+    if isinstance(base, BlobFile):
+        return read_flat_weights(base)
+    return base.layout, base.tensors.flat().astype(np.float32, copy=False)
 
 
 class Updates:
@@ -80,13 +91,23 @@ class Updates:
 
     def combined(self, coefficients: Float64) -> Float32:
         """Return the linear combination of the updates with one coefficient each, as a flat float32 vector."""
+        with _single_threaded_blas():
+            return np.concatenate([values for _, values in self._combined_blocks(coefficients)])
+
+    def add_combined(self, coefficients: Float64, total: Float32) -> None:
+        """Add the linear combination of the updates with one coefficient each to `total`, in place."""
+        with _single_threaded_blas():
+            for columns, values in self._combined_blocks(coefficients):
+                total[columns] += values
+
+    def _combined_blocks(self, coefficients: Float64) -> Iterator[tuple[slice, Float32]]:
         rows = np.flatnonzero(coefficients)
         factors = coefficients[rows].astype(np.float32)
         chosen: slice | npt.NDArray[np.intp] = rows
         if np.array_equal(rows, np.arange(len(rows))):  # the rows are contiguous, so a slice avoids a copy
             chosen = slice(len(rows))
-        with _single_threaded_blas():
-            return np.concatenate([factors @ q[chosen] for _, q in self._blocks])
+        for start, q in self._blocks:
+            yield slice(start, start + q.shape[1]), factors @ q[chosen]
 
 
 class Held:
@@ -106,10 +127,14 @@ class Held:
             return self._model[1]
         return read_model(file.path, file.digest, file.size, file.verified)
 
+    def base(self, file: BlobFile) -> Base:
+        """Return the model in a blob file if it is small enough to stay in memory, and otherwise that file."""
+        return self.model(file) if file.size <= 4 * MAX_CACHED_ELEMENTS else file
+
     def next_model(self, file: BlobFile) -> ModelBlob:
         """Return a round's new model from its blob file, and cache it for scoring the next round if it fits."""
         model = self.model(file)
-        self._model = (file.digest, model) if model.tensors.size <= MAX_CACHED_ELEMENTS else None
+        self._model = (file.digest, model) if file.size <= 4 * MAX_CACHED_ELEMENTS else None
         return model
 
     def updates(

@@ -6,6 +6,7 @@ import tracemalloc
 import numpy as np
 
 import fabric_fl as fl
+from fabric_fl.scoring import updates
 
 ARRAYS, LENGTH = 16, 500_000
 
@@ -19,6 +20,10 @@ def fit(arrays, job=None):
         array[:] += np.random.default_rng().random(LENGTH, np.float32) / 100
 
 
+def evaluate(arrays, places):
+    return {"loss": float(np.mean([(array[places].astype(float) - 1) ** 2 for array in arrays]))}
+
+
 class Client:
     def fit(self, parameters, config):
         fit(parameters)
@@ -27,6 +32,9 @@ class Client:
 
 def main(profile, task, form):
     options = {"client": Client()} if form == "client" else {"model": model(), "fit": fit, "examples": 10}
+    if form == "scores":
+        updates.MAX_CACHED_ELEMENTS = 0  # as for a model of more than 64 MB
+        options |= {"holdout": np.arange(20), "evaluate": evaluate}
     with fl.connect(profile) as me:
         tracemalloc.start()
         me.train(task, accept=True, **options)

@@ -55,10 +55,12 @@ class Autodiff(ABC):
         derived = {id(statistic) for layer in layers for statistic in (layer.mean, layer.variance)}
         places = [place for place, part in enumerate(self._sent) if id(part.value) not in derived]
         value, gradients = self._differentiate(loss, batch, [self._sent[place].value for place in places])
-        slopes = [np.zeros(part.shape, np.float32) for part in self._sent]
-        for place, slope in zip(places, gradients, strict=True):
-            if slope is not None:
-                slopes[place] = as_array(slope)
+        computed = dict(zip(places, gradients, strict=True))
+        del gradients  # Each tensor is then freed once it is converted, as one of bfloat16 must be.
+        slopes = [
+            np.zeros(part.shape, np.float32) if (slope := computed.pop(place, None)) is None else as_array(slope)
+            for place, part in enumerate(self._sent)
+        ]
         # The libraries' kernels give no gradient by running statistics. It follows from that by scale and offset.
         for layer in layers:
             by_scale, by_offset, by_mean, by_variance = (self._places[id(tensor)] for tensor in layer[:4])

@@ -94,6 +94,7 @@ class HoldoutGradient:
             whose = "the model's usual loss" if self._loss is None else "`loss`"
             raise _UnusableError(f"{whose} is {means[False]:g}, where `evaluate` returns {expected:g}")
         self._are_batches_equal = not self._are_batches_equal
+        del slopes  # This frees one copy of a large model.
         return self._over_batches(autodiff, loss, rows)[2]
 
     def _over_batches(self, autodiff: Autodiff, loss: BatchLoss, rows: int) -> tuple[list[Any], list[int], list[Array]]:
@@ -106,8 +107,8 @@ class HoldoutGradient:
             sizes.append(CONTAINERS.count(batch) or 1)
             weight = 1 if self._are_batches_equal else sizes[-1]
             total, sums = total + weight, sums or [np.zeros(slope.shape, np.float32) for slope in slopes]
-            for place, slope in enumerate(slopes):
-                sums[place] += weight * slope.astype(np.float32, copy=False)
+            while slopes:  # Popping frees this batch's gradient before the next one is computed.
+                sums[len(slopes) - 1] += weight * slopes.pop().astype(np.float32, copy=False)
         return losses, sizes, [np.divide(each, total, out=each) for each in sums]
 
     def _note_failure(self, reason: str) -> None:

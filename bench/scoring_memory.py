@@ -1,0 +1,142 @@
+"""Measure the peak memory of a job that trains and scores a large model with its own code.
+
+`.venv-libraries/bin/python -m bench.scoring_memory` records it for one round of a model of 1 GB, and needs 8 GB of
+memory and 12 GB of disk. With options, it records nothing. `--members 3 --rounds 3` includes the round in which a
+scorer also compares its own update with the others'.
+
+The organisations train in separate processes, and the first also scores. Training only adds noise in place, so all
+memory beyond the model and its library is the job's own.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import tempfile
+from collections.abc import Callable
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import numpy as np
+
+import fabric_fl as fl
+from bench import line_model, results
+from bench.child import Child
+from bench.usage import peak_memory
+
+WEIGHTS = 250_000_000
+_TASK, _SIDE = "large", 1000
+_TARGET = 4
+
+
+class _Code(NamedTuple):
+    """An organisation's model, held-out data and functions, as `train` takes them."""
+
+    model: Any
+    holdout: Any
+    fit: Callable[[Any, Any], None]
+    evaluate: Callable[[Any, Any], dict[str, float]]
+    loss: Callable[[Any, Any], Any] | None = None
+
+
+def _arrays(weights: int) -> _Code:
+    """Return a model of numpy arrays, which has no gradient and so is scored by differences."""
+
+    def evaluate(model: list[np.ndarray], places: np.ndarray) -> dict[str, float]:
+        return {"loss": float(np.mean([(array[places].astype(float) - 0.02) ** 2 for array in model]))}
+
+    return _Code(
+        line_model.initial(weights), np.arange(20), lambda model, job: line_model.train(model, job.data[0]), evaluate
+    )
+
+
+def _module(weights: int) -> _Code:
+    """Return a PyTorch module, which is scored by its gradient over two batches."""
+    import torch
+
+    class Wide(torch.nn.Module):
+        def __init__(self) -> None:
+            super().__init__()
+            shape, count = (_SIDE, _SIDE), weights // _SIDE**2
+            self.layers = torch.nn.ParameterList(torch.full(shape, 0.01, dtype=kind) for _ in range(count))
+
+        def forward(self, x: torch.Tensor) -> torch.Tensor:
+            return sum((x @ layer).float() for layer in self.layers) / len(self.layers)
+
+    @torch.no_grad()
+    def fit(model: Wide, job: Any) -> None:
+        noise = torch.from_numpy(np.random.default_rng(job.data[0]).normal(0, 0.001, (_SIDE, _SIDE))).to(kind)
+        for layer in model.layers:
+            layer.add_(noise)
+
+    def loss(model: Wide, batch: Any) -> torch.Tensor:
+        return torch.nn.functional.mse_loss(model(batch[0]), batch[1])
+
+    @torch.no_grad()
+    def evaluate(model: Wide, batches: Any) -> dict[str, float]:
+        return {"loss": float(np.mean([loss(model, batch) for batch in batches]))}
+
+    kind, random = torch.bfloat16, torch.Generator().manual_seed(0)
+    inputs = torch.randn((2, 1, _SIDE), generator=random).to(kind)
+    return _Code(Wide(), [(x, torch.ones(x.shape)) for x in inputs], fit, evaluate, loss)
+
+
+_CODES: dict[str, Callable[[int], _Code]] = {"float32 arrays": _arrays, "bfloat16 in PyTorch": _module}
+
+
+def measure(kind: str, weights: int, rounds: int, members: int) -> list[results.Result]:
+    """Return the peak memory of a trainer and of the scorer, beyond their model and libraries."""
+    names = [f"Org {number}" for number in range(1, members + 1)]
+    with ExitStack() as stack:
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))
+        network = stack.enter_context(fl.local_network(names, directory=folder))
+        creator = network[names[0]]
+        settings = {"validators": [names[0]], "min_updates": members, "horizon_rounds": 2, "patience_s": 3600}
+        creator.create_task(_TASK, fl.weights_of(_CODES[kind](weights).model), rounds=rounds, **settings)
+        jobs = [stack.enter_context(Child(__spec__.name, "--job")) for _ in names]
+        for number, (job, name) in enumerate(zip(jobs, names, strict=True)):
+            job.send(profile=os.fspath(network[name].profile), number=number, kind=kind, weights=weights)
+        scorer, *trainers = (job.receive() / (4 * weights) for job in jobs)
+        opening = creator.ledger.attestation(_TASK, rounds, creator.msp_id).opening
+        if opening is None or not opening.scores:
+            raise RuntimeError("the job has given no scores")
+    note = f"M is {4 * weights / 1e9:g} GB. The figures are a process's peak memory beyond its model and libraries."
+    return [
+        results.Result(f"scoring memory: {kind}: a job that only trains", round(max(trainers), 1), 3, "M", note),
+        results.Result(f"scoring memory: {kind}: a job that trains and scores", round(scorer, 1), _TARGET, "M"),
+    ]
+
+
+def _take_part(profile: str, number: int, kind: str, weights: int) -> int:
+    """Run one organisation's job, and return the bytes by which that has raised the process's peak memory."""
+    code = _CODES[kind](weights)
+    scoring = {} if number else {"holdout": code.holdout, "evaluate": code.evaluate, "loss": code.loss}
+    with fl.connect(profile) as me:
+        before = peak_memory()
+        me.train(_TASK, [number] * 100, model=code.model, fit=code.fit, progress=False, **scoring)
+    return peak_memory() - before
+
+
+def main() -> None:
+    """Measure each kind of model, or run one job of such a measurement."""
+    parser = argparse.ArgumentParser(prog="python -m bench.scoring_memory", description=__doc__)
+    parser.add_argument("--weights", type=int, default=WEIGHTS, help="the model's weights, a multiple of a million")
+    parser.add_argument("--rounds", type=int, default=1, help="the task's number of rounds")
+    parser.add_argument("--members", type=int, default=2, help="the number of organisations, at least two")
+    parser.add_argument("--job", action="store_true", help=argparse.SUPPRESS)
+    given = parser.parse_args()
+    if given.job:
+        print(_take_part(**json.loads(input())))
+        return
+    measured = [result for kind in _CODES for result in measure(kind, given.weights, given.rounds, given.members)]
+    for result in measured:
+        print(f"{result.name}: {result.value} {result.unit}")
+    if given == parser.parse_args([]):
+        results.save("scoring memory", measured)
+        results.write_costs()
+
+
+if __name__ == "__main__":
+    main()

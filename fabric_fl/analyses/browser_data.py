@@ -192,6 +192,7 @@ def _trees_metadata(study: Trees, model: Model, report: Report) -> dict[str, Any
     layout: dict[str, Any] = {name: getattr(study, name) for name in ("trees", "depth", "bins", "rate", "penalty")}
     layout |= {
         "how": "trees",
+        "statistics": study.statistics_count,
         "least": study.terms.schema.least,
         "features": [each.column.name for each in study.features],
     }

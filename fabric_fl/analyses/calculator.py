@@ -187,7 +187,7 @@ def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
         {study.features[place].column.name: study.features[place].column for place in sorted(used)}.values()
     )
     places = {column.name: place for place, column in enumerate(columns)}
-    if (grown.levels // study.depth) * (study.depth << study.depth) > _MAX_FACTORS:
+    if study.begun(grown) * (study.depth << study.depth) > _MAX_FACTORS:
         raise _no_calculator_error("these trees are too many for a calculator")
 
     def branch(code: int, side: int) -> Part:
@@ -222,7 +222,7 @@ def _trees_calculator(study: Trees, grown: Ensemble) -> Calculator:
         curve="sum" if number else "share",
         fields=tuple(_field(study.terms, column, {}, needed=False) for column in columns),
         start=study.start * 2.0**-BITS * scale + center,
-        parts=tuple(part for tree in range(grown.levels // study.depth) for part in leaves(tree)),
+        parts=tuple(part for tree in range(study.begun(grown)) for part in leaves(tree)),
     )
 
 

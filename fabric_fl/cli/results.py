@@ -58,8 +58,9 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         digest = models.record(wanted).digest
         answer = headline(record, report, context_of(session.ledger, record))
         warn_revoked(session.ledger, task, wanted)
-    # How many of this organisation's records the analysis included and excluded; None if unknown.
-    own = AnalysisHistory(ConnectionProfile.load(profile).participant.private).flow_of(task)
+    history = AnalysisHistory(ConnectionProfile.load(profile).participant.private)
+    flow = history.flow_of(task)  # of this organisation's records; None if unknown
+    own = " ".join(filter(None, (flow and flow.sentence, history.price_of(task))))
     if not report.records and form in ("csv", "formula"):
         raise FabricFLError(
             report.title,
@@ -70,8 +71,8 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         click.echo("\n".join(report_lines(report)))
         if answer is not None and answer.sentence != f"{report.title.rstrip('.')}.":
             click.echo("\n".join(("", answer.lead, *answer.cautions)))
-        if own is not None:  # Not on standard output, which people pass on: these numbers stay in the organisation.
-            click.echo(f"For your organisation only: {own.sentence}", err=True)
+        if own:  # Not on standard output, which people pass on: these numbers stay in the organisation.
+            click.echo(f"For your organisation only: {own}", err=True)
     elif form == "csv" and decimal == "comma":
         rows = [[*report.records[0]], *([*record.values()] for record in report.records)]
         click.echo("\ufeff" + csv_with_decimal_commas(rows), nl=False)  # Excel needs the BOM to detect UTF-8.

@@ -154,6 +154,11 @@ def split(numbers: Sequence[int], schema: Schema) -> Counts:
     return parts
 
 
+def is_crowded(cells: Sequence[int]) -> bool:
+    """Return whether one bin of a number's histogram holds nine tenths of it, so that it hardly shows the spread."""
+    return 10 * max(cells) >= 9 * sum(cells) > 0
+
+
 def scaling_constants(column: Number, counts: Mapping[str, Sequence[int]] | None) -> tuple[str, str]:
     """Return the centre and scale that standardise a numeric column, as decimal text that is equal on every machine.
 

@@ -29,12 +29,15 @@ class Export:
         suffix: File name extension; "" if a folder is written.
         state: Whether `write` needs the server optimizer's state. Otherwise it is not fetched, and `write` gets None.
         code: Whether `write` imports code that the task names, which the user has to allow.
+        earlier: Whether `write` takes the argument `earlier`, which fetches the models of all earlier rounds one by
+            one. Only `models export` passes it.
     """
 
     write: Callable[[Path, Task, int, ModelBlob, StateBlob | None], Path] | str
     suffix: str = ""
     state: bool = False
     code: bool = False
+    earlier: bool = False
 
 
 @dataclass(frozen=True)

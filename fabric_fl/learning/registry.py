@@ -47,7 +47,7 @@ MASKED_SUMS: Mapping[str, Any] = {
 }
 """Fixed fields of a task that sums exact totals. It is always masked, because totals reveal more than weights do."""
 
-XGBOOST_EXPORT = {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json")}
+XGBOOST_EXPORT = {"xgboost": Export("fabric_fl.analyses.jobs.model_kind:save_xgboost", ".json", earlier=True)}
 
 MODELS: Mapping[str, str] = {
     "keras": "fabric_fl.learning.models.kinds:KerasKind",

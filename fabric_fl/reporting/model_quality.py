@@ -13,6 +13,7 @@ from functools import lru_cache
 
 from fabric_fl.aggregation.millionths import examples_in, is_capped, metric_values
 from fabric_fl.data import DataSpec, SchemaError
+from fabric_fl.data.counts import is_crowded
 from fabric_fl.data.schema import CELLS, Number
 from fabric_fl.reporting.best_model import is_higher_better
 from fabric_fl.reporting.history import RoundMetrics
@@ -142,7 +143,7 @@ def baseline_metrics(loss: str, terms: DataSpec | None) -> dict[str, float]:
     if isinstance(target, Number):
         return (
             {"loss": 1.0, "rmse": 1.0, "mae": _mean_absolute_deviation(counts, terms)}
-            if loss == "mean_squared_error"
+            if loss == "mean_squared_error" and not is_crowded(counts)
             else {}
         )
     shares = [count / total for count in counts if count]

@@ -26,6 +26,7 @@ from fabric_fl.learning.datasets.lazy_array import LazyRows
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
 from fabric_fl.tabular.holdout_registry import FirstSchemas
+from fabric_fl.tabular.scaling_notices import scaling_notices
 
 
 def needs_log_error() -> DataError:
@@ -70,6 +71,7 @@ class OwnTable:
         self._whole: Table | None = None
         self._numbers: dict[str, tuple[int, Integers] | None] = {}
         self._parts: tuple[Table, Table | None] | None = None
+        self._checked_scaling: str | None = None
 
     def belongs_to(self, private: Path, rules: OwnRules | None) -> None:
         """Give the table its organisation's disclosure rules and private folder.
@@ -106,6 +108,10 @@ class OwnTable:
             require_enough(trained, terms.schema.least)
         except TableError as error:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
+        if self._checked_scaling != data:
+            self._checked_scaling = data
+            for notice in scaling_notices(terms, trained):
+                logger.warning("%s", notice)
         return _encode_examples(terms, trained), None if kept is None or not len(kept) else _encode_examples(
             terms, kept
         )

@@ -253,6 +253,9 @@ def test_exports_are_the_factorys_own_module_with_the_adapters_in_it(task_file, 
     session = onnxruntime.InferenceSession(onnx, providers=["CPUExecutionProvider"])
     assert session.get_modelmeta().custom_metadata_map["fabric-fl.task"] == "scans"
     np.testing.assert_allclose(session.run(None, {"examples": X[:20]})[0], expected, atol=1e-4)
+    for record, alone in zip(X[:20, np.newaxis], expected[:, np.newaxis], strict=True):
+        np.testing.assert_allclose(session.run(None, {"examples": record})[0], alone, atol=1e-4)
+        np.testing.assert_allclose(net(torch.tensor(record)).detach().numpy(), alone, atol=1e-4)
     assert {file.name for file in tmp_path.iterdir()} >= {"scans.onnx", "scans.safetensors"}
     assert not list(tmp_path.glob("*.data"))  # ONNX in one file
 

@@ -8,12 +8,16 @@ import tarfile
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 from leave_kinds import facts
 
 from fabric_fl import Participant, audit
+from fabric_fl.blobs import BlobUnavailableError
+from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.learning import NoData
 from fabric_fl.learning.registry import CROSSED, KINDS
+from fabric_fl.models import CommittedModels
 from fabric_fl.testing import Network
 
 RELEASED = {path.parent: json.loads(path.read_text()) for path in sorted(Path(__file__).parent.glob("*/kinds.json"))}
@@ -63,6 +67,22 @@ def test_every_round_is_recomputed_to_the_same_digest(folder, tasks, tmp_path):
             (tmp_path / task).mkdir()
             replayed = audit.replay_task(session.ledger, session.reader, task, tmp_path / task)
             assert [round_.recomputed for round_ in replayed.rounds] == expected["digests"][1:], task
+
+
+def test_trees_are_exported_with_statistics_from_all_rounds_or_with_a_warning(folder, tmp_path, monkeypatch, caplog):
+    def export(name):
+        path = tmp_path / name
+        done = CliRunner().invoke(main, f"models export trees --number 2 --out {path} --profile {folder}".split())
+        assert done.exit_code == 0, done.output
+        trees = json.loads(path.read_text())["learner"]["gradient_booster"]["model"]["trees"]
+        return min(trees[0]["sum_hessian"]) > 1, "will be wrong" in done.stderr + caplog.text
+
+    def deleted(*_):
+        raise BlobUnavailableError("ab" * 32, {})
+
+    assert export("whole.json") == (True, False)
+    monkeypatch.setattr(CommittedModels, "read", deleted)
+    assert export("bare.json") == (False, True)
 
 
 def test_the_export_with_the_transactions_of_all_kinds_verifies(version, tasks, tmp_path):

@@ -97,7 +97,7 @@ def _scorecard_rows(feature: Feature, values: Float64) -> Iterator[tuple[int, di
         return
     assert isinstance(feature.column, Number)
     half = 0.5 * 10.0**-feature.column.decimals
-    bins = len(feature.cells) + 1  # without the one of missing values
+    bins = len(feature.ends) + 1  # without the one of missing values
     ends = [place for place in range(1, bins) if values[place] != values[place + 1]]
     start: float | None = None
     for end in (*ends, bins):

@@ -19,7 +19,7 @@ import numpy as np
 
 from fabric_fl._text import count_of
 from fabric_fl.analyses import encoding
-from fabric_fl.analyses.boosting.bins import Feature, Integers, last_cells
+from fabric_fl.analyses.boosting.bins import Feature, Integers, cell_ends, interpolated_ends
 from fabric_fl.analyses.boosting.merge_bins import merge_small_bins
 from fabric_fl.analyses.boosting.microaggregation import microaggregate
 from fabric_fl.analyses.boosting.scorecard import POINTS, Scorecard
@@ -38,14 +38,21 @@ BITS = 20
 """The fractional bits of gradients, Hessians and leaves, which are integer multiples of 2^-20."""
 OF_PATIENTS = 2
 """The version from which strict trees apply the minimum cell size to patients, who may have several records."""
+FINE = 3
+"""The version from which bins divide crowded cells of the initial counts, and models hold the splits' statistics."""
+STATISTICS_BITS = np.array([12, 12, 6])
+"""The fractional bits of a split's statistics."""
+WITHOUT_STRICT = (
+    "`strict: false` in the task file avoids that loss, but the difference of two sums can then reveal single records."
+)
 
 _GROWN_WIDTH = 4  # base-256 digits per number in the flat vector of the trees
 _GAIN_BITS = 6  # fewer than BITS, because gains are larger
-_MAX_MODEL_SIZE = 4_000_000  # the most numbers that a model may hold
+_MAX_MODEL_SIZE = 4_000_000  # the most numbers that a model may hold, besides the splits' statistics
 _IMPORTANCE_TREES = 30  # local trees that estimate feature importance
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class Ensemble:
     """The boosted trees that have been grown so far, as integer arrays.
 
@@ -55,22 +62,16 @@ class Ensemble:
             `1 + feature * bins + last`, where `last` is the last bin that goes left.
         leaves: Leaf values in fixed point with 20 fractional bits, `[trees, 2^depth]`.
         gains: Total gain of each feature's splits, in fixed point with 6 fractional bits.
+        statistics: For each split, the sums of Hessians on the left and on the right, and the gain, in fixed point
+            with `STATISTICS_BITS`, `[trees, 2^depth - 1, 3]`. Before version 3, a model has them only for the level
+            that was grown from its own histograms.
     """
 
     levels: int
     splits: Integers
     leaves: Integers
     gains: Integers
-
-    def __eq__(self, other: object) -> bool:
-        return isinstance(other, Ensemble) and np.array_equal(self.numbers(), other.numbers())
-
-    __hash__ = None  # type: ignore[assignment]
-
-    def numbers(self) -> Integers:
-        """Serialise the ensemble as one integer vector: the number of tree levels grown, splits, leaves and gains."""
-        parts = [np.array([self.levels]), self.splits.reshape(-1), self.leaves.reshape(-1), self.gains]
-        return np.asarray(np.concatenate(parts), np.int64)
+    statistics: Integers
 
 
 @dataclass
@@ -119,7 +120,7 @@ class Trees(Study):
         self.bins = options.whole("bins", 32, 3, CELLS + 1)
         self._names = options.names("columns")
         self.strict = options.flag("strict")
-        self.version = options.whole("v", 1, 1, OF_PATIENTS)
+        self.version = options.whole("v", 1, 1, FINE)
         self.counts_patients = self.version >= OF_PATIENTS and self.strict and self.terms.schema.group is not None
 
     def _prepare(self) -> None:
@@ -136,9 +137,9 @@ class Trees(Study):
         )
         given = {"columns": names, "trees": self.trees, "depth": self.depth, "rate": self.rate}
         self.fields |= given | {"penalty": self.penalty, "bins": self.bins} | ({"strict": True} if self.strict else {})
-        self.fields |= {"v": self.version} if self.counts_patients else {}
+        self.fields |= {"v": self.version} if self.counts_patients or self.version >= FINE else {}
         self._own: _LocalRecords | None = None
-        if self.size > _MAX_MODEL_SIZE:
+        if self.size - _GROWN_WIDTH * self.statistics_count > _MAX_MODEL_SIZE:
             raise StudyError("these trees are too large", remedy="Take fewer trees, bins or levels, or less depth.")
 
     def _features_of_column(self, column: Column) -> Iterator[Feature]:
@@ -149,7 +150,8 @@ class Trees(Study):
             yield Feature(column)
         else:
             counts = (self.terms.counts or {}).get(column.name, (0,) * (CELLS + 1))[1:]
-            yield Feature(column, cells=tuple(last_cells(counts, self.bins)))
+            ends = interpolated_ends if self.version >= FINE else cell_ends
+            yield Feature(column, ends=tuple(ends(column, counts, self.bins)))
 
     @property
     def _max_nodes_per_level(self) -> int:
@@ -162,9 +164,20 @@ class Trees(Study):
         return self._max_nodes_per_level, len(self.features), self.bins, 3
 
     @property
+    def statistics_count(self) -> int:
+        """Return how many numbers of a model are statistics of its splits; 0 before version 3."""
+        return self._empty_ensemble.statistics.size if self.version >= FINE else 0
+
+    @property
     def _grown_count(self) -> int:
-        """Return the length of the flat vector that stores all the trees; see `Ensemble.numbers`."""
-        return 1 + self.trees * ((2 << self.depth) - 1) + len(self.features)
+        """Return the length of the flat vector that stores all the trees; see `_numbers`."""
+        return 1 + self.trees * ((2 << self.depth) - 1) + len(self.features) + self.statistics_count
+
+    def _numbers(self, grown: Ensemble) -> Integers:
+        """Serialise trees as one integer vector: the number of levels grown, splits, leaves, gains and statistics."""
+        statistics = grown.statistics.reshape(-1)[: self.statistics_count]
+        parts = [np.array([grown.levels]), grown.splits.reshape(-1), grown.leaves.reshape(-1), grown.gains, statistics]
+        return np.asarray(np.concatenate(parts), np.int64)
 
     @property
     def _own_totals_count(self) -> int:
@@ -191,13 +204,14 @@ class Trees(Study):
 
     @cached_property
     def _empty_ensemble(self) -> Ensemble:
-        """Return the ensemble before training: arrays of zeros for all trees' splits and leaves, and for the gains."""
+        """Return the ensemble before training: arrays of zeros."""
         splits, leaves = ((1 << self.depth) - 1, 1 << self.depth)
         return Ensemble(
             0,
             np.zeros((self.trees, splits), np.int64),
             np.zeros((self.trees, leaves), np.int64),
             np.zeros(len(self.features), np.int64),
+            np.zeros((self.trees, splits, len(STATISTICS_BITS)), np.int64),
         )
 
     def written(self, model: Model) -> tuple[Ensemble, Integers]:
@@ -212,8 +226,12 @@ class Trees(Study):
         if rest.any():
             raise trees_mismatch_error()
         splits, leaves = (1 << self.depth) - 1, 1 << self.depth
-        parts = np.split(each, np.cumsum([1, self.trees * splits, self.trees * leaves]))
-        grown = Ensemble(int(parts[0][0]), parts[1].reshape(-1, splits), parts[2].reshape(-1, leaves), parts[3])
+        parts = np.split(each, np.cumsum([1, self.trees * splits, self.trees * leaves, len(self.features)]))
+        unknown = self._empty_ensemble.statistics
+        statistics = parts[4].reshape(unknown.shape) if self.statistics_count else unknown
+        grown = Ensemble(
+            int(parts[0][0]), parts[1].reshape(-1, splits), parts[2].reshape(-1, leaves), parts[3], statistics
+        )
         codes = len(self.features) * self.bins
         if not 0 <= grown.levels < self.rounds or grown.splits.min() < 0 or grown.splits.max() > codes:
             raise trees_mismatch_error()
@@ -228,13 +246,17 @@ class Trees(Study):
         """
         return self._empty_ensemble if model is None else self._grow(*self.written(model))
 
+    def begun(self, grown: Ensemble) -> int:
+        """Return how many trees take part in predictions. The last one does even if it lacks levels."""
+        return -(-grown.levels // self.depth)
+
     def follows(self, before: Model | None, model: Model) -> bool:
         """Return whether the trees in `model` equal those of the previous model, `before`, grown by one level.
 
         The audit uses this to confirm that the splits were chosen correctly from the summed histograms.
         """
         try:
-            return self.written(model)[0] == self.grown(before)
+            return np.array_equal(self._numbers(self.written(model)[0]), self._numbers(self.grown(before)))
         except StudyError:
             return False
 
@@ -242,18 +264,21 @@ class Trees(Study):
         """Return the ensemble with one more tree level, whose splits and leaves are chosen from the histograms."""
         tree, level = divmod(grown.levels, self.depth)
         splits, leaves, gains = grown.splits.copy(), grown.leaves.copy(), grown.gains.copy()
+        statistics = grown.statistics.copy()
         below = 1 << (self.depth - level - 1)  # leaves on each side of a node
         for node in range(1 << level):
             histogram = histograms[node]
             split, gain, sides = self._best_split(histogram)
             splits[tree, (1 << level) - 1 + node] = split
+            unrounded = np.ldexp([float(sides[0][1]), float(sides[1][1]), gain], STATISTICS_BITS - BITS)
+            statistics[tree, (1 << level) - 1 + node] = np.rint(unrounded)
             if split:
                 gains[(split - 1) // self.bins] += round(gain * 2.0 ** (_GAIN_BITS - BITS))
             for side, (gradient, hessian, count) in enumerate(sides):
                 if count:
                     start = (2 * node + side) * below
                     leaves[tree, start : start + below] = self._leaf_value(gradient, hessian)
-        return Ensemble(grown.levels + 1, splits, leaves, gains)
+        return Ensemble(grown.levels + 1, splits, leaves, gains, statistics)
 
     def _best_split(self, histogram: Integers) -> tuple[int, float, list[tuple[int, int, int]]]:
         """Return a node's best split, its gain, and the sums of gradient, hessian and count on both sides."""
@@ -393,31 +418,36 @@ class Trees(Study):
         if self._own is None or self._own.table is not table:
             binned, outcomes = self.binned(table), self.answers(table)
             if self.strict and len(table):
-                importance = self._local_feature_importance(binned, outcomes)
-                people = table.by_group() if self.counts_patients else None
-                binned, outcomes = microaggregate(binned, outcomes, importance, self.terms.schema.least, people)
+                binned, outcomes = self.grouped(binned, outcomes, table.by_group())
             self._own = _LocalRecords(table, binned, outcomes, np.full(len(table), self.start, np.int64))
         own, complete_trees = self._own, grown.levels // self.depth
         own.margins += self.margins(grown, own.binned, own.trees, complete_trees)
         own.trees = complete_trees
         histograms = self.histograms(grown, own.binned, own.answers, own.margins)
-        return np.concatenate([grown.numbers(), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
+        return np.concatenate([self._numbers(grown), histograms.reshape(-1), np.array(self.flow_totals(), np.int64)])
 
-    def _local_feature_importance(self, binned: Integers, outcomes: Float64) -> Float64:
-        """Return each feature's importance, from a few trees that the organisation grows locally and never sends.
+    def grouped(self, binned: Integers, outcomes: Float64, people: Integers) -> tuple[Integers, Float64]:
+        """Return bins and outcomes as `strict` uses them: each record's are replaced by the mean of its group.
 
-        An importance is the square root of the feature's proportion of the total gain. It weights the feature when
-        similar records are grouped for microaggregation.
+        Similar records form a group. Each feature counts with the square root of its proportion of the total gain, in a
+        few trees that the organisation grows locally. `people` has each record's person.
         """
+        gains = self.grown_locally(binned, outcomes, _IMPORTANCE_TREES, without_privacy(self.terms)).gains
+        importance = np.sqrt(gains / max(1.0, float(gains.sum())))
+        least = self.terms.schema.least
+        return microaggregate(binned, outcomes, importance, least, people if self.counts_patients else None)
+
+    def grown_locally(self, binned: Integers, outcomes: Float64, trees: int, terms: DataSpec) -> Ensemble:
+        """Return `trees` trees from only these records, with the minimum cell size of `terms`. They are never sent."""
         fields = {name: value for name, value in self.fields.items() if name not in ("strict", FLOW)}
-        local = Trees(self.kind, fields | {"organisations": 1, "trees": _IMPORTANCE_TREES}, without_privacy(self.terms))
+        local = Trees(self.kind, fields | {"organisations": 1, "trees": trees}, terms)
         grown, margins = local._empty_ensemble, np.full(len(outcomes), self.start, np.int64)
         for level in range(1, local.rounds + 1):
             grown = local._grow(grown, local.histograms(grown, binned, outcomes, margins))
             if level % self.depth == 0:
                 tree = level // self.depth
                 margins += local.margins(grown, binned, tree - 1, tree)
-        return np.asarray(np.sqrt(grown.gains / max(1.0, float(grown.gains.sum()))), np.float64)
+        return grown
 
     def digits(self, totals: Integers, secret: Secret | None) -> Float64:
         """Encode an organisation's update as base-256 digits, which federated averaging can add exactly.
@@ -471,14 +501,23 @@ class Trees(Study):
         center, scale = map(float, self.terms.scaling[self.target.name]) if isinstance(self.target, Number) else POINTS
         return Scorecard(self.target, self.features, added, base, center, scale)
 
+    @property
+    def strict_sentence(self) -> str:
+        """Return the sentence that says what `strict` does, and that it has a price."""
+        return (
+            f"With `strict`, trees learn only from the means of groups of at least {self.terms.schema.least} similar "
+            "records, which can make them less accurate than one organisation's own."
+        )
+
     def report(self, model: Model) -> Report:
         """Return each column's importance by gain, or a scorecard for trees of depth 1."""
         grown = self.grown(model)
         flow = self.flow(model, 0) if self.has_flow else None  # Earlier versions did not even count the records.
-        analysed = () if flow is None else (f"The trees were grown from {flow.summary}.", flow.sentence)
+        notes = [] if flow is None else [f"The trees were grown from {flow.summary}.", flow.sentence]
+        notes += [f"{self.strict_sentence} {WITHOUT_STRICT}"] if self.strict else []
         if self.depth == 1:
             card = self.scorecard(grown).report(grown.levels, self.organisations)
-            return replace(card, notes=(*card.notes, *analysed), flow=flow or ())
+            return replace(card, notes=(*card.notes, *notes), flow=flow or ())
         gains: dict[str, float] = {}
         uses: dict[str, int] = {}
         for index, feature in enumerate(self.features):
@@ -498,7 +537,7 @@ class Trees(Study):
             lines=[(str(row["column"]), f"{row['share']:.1%}", str(row["splits"])) for row in records],
             records=records,
             facts={"trees": trees},
-            notes=("Importance is the share of all that the splits have gained.", *analysed),
+            notes=("Importance is the share of all that the splits have gained.", *notes),
             flow=flow or (),
             picture="importance",
         )

@@ -7,32 +7,33 @@ References:
 from __future__ import annotations
 
 import json
-from typing import Any
+from typing import Any, NamedTuple
 
 import numpy as np
-import numpy.typing as npt
 
-from fabric_fl.analyses.boosting.trees import BITS, Ensemble, Trees
+from fabric_fl.analyses.boosting.bins import Feature
+from fabric_fl.analyses.boosting.trees import BITS, STATISTICS_BITS, Ensemble, Trees
+from fabric_fl.analyses.regression.design_matrix import Float64
 from fabric_fl.data.schema import Number
 
 _ROOT = 2147483647
 """The parent of a tree's first node."""
+_LEAST_COVER = 2.0**-12  # XGBoost divides by covers.
 
 
-def to_xgboost(study: Trees, model: npt.NDArray[Any]) -> str:
-    """Return a committed model as XGBoost's JSON.
+def to_xgboost(study: Trees, grown: Ensemble) -> str:
+    """Return trees as XGBoost's JSON.
 
     The base margin is added to the first tree's leaves, because XGBoost's versions write `base_score` differently.
     """
-    grown = study.grown(model)
     number = isinstance(study.target, Number)
     center, scale = map(float, study.terms.scaling[study.target.name]) if number else (0.0, 1.0)
     trees = []
-    for tree in range(grown.levels // study.depth):
+    for tree in range(study.begun(grown)):
         values = grown.leaves[tree] * 2.0**-BITS * scale
         if tree == 0:
             values = values + study.start * 2.0**-BITS * scale + center
-        trees.append(_tree(study, grown, tree, values))
+        trees.append(_tree(study, grown, tree, values, scale))
     names = [feature.name.translate(_NAMES) for feature in study.features]
     parameters = {"base_score": "0E0" if number else "5E-1", "num_class": "0", "num_feature": str(len(names))}
     objective = "reg:squarederror" if number else "binary:logistic"
@@ -64,40 +65,51 @@ _NAMES = str.maketrans("[]<", "()(")
 """Replaces the characters that XGBoost rejects in feature names."""
 
 
-def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float64]) -> dict[str, Any]:
-    """Return one tree in XGBoost's JSON format.
+class _Node(NamedTuple):
+    """A node of an exported tree.
 
-    A node without a split sends all records to the left, so its left child takes its place.
+    Attributes:
+        parent: The parent's index in XGBoost's arrays.
+        level: Its depth in our tree.
+        index: Its place within that level.
+        cover: Its records' sum of Hessians, by which XGBoost's explanations weight it.
     """
-    left: list[int] = []
-    right: list[int] = []
-    parents: list[int] = []
-    indices: list[int] = []
-    conditions: list[float] = []
 
-    def add(parent: int, level: int, node: int) -> int:
-        """Append a node and its descendants to XGBoost's node arrays, and return the node's index."""
-        while level < study.depth and not grown.splits[tree, (1 << level) - 1 + node]:
-            level, node = level + 1, 2 * node
-        place = len(left)
-        left.append(-1)
-        right.append(-1)
-        parents.append(parent)
+    parent: int
+    level: int
+    index: int
+    cover: float
+
+
+def _tree(study: Trees, grown: Ensemble, tree: int, values: Float64, scale: float) -> dict[str, Any]:
+    """Return one tree in XGBoost's JSON format, given its leaves' values and the scale of the outcome.
+
+    Nodes are numbered breadth first, because XGBoost takes a right child to follow the left one directly. A node
+    without a split sends all records to the left, so its left child takes its place.
+    """
+    statistics = np.ldexp(grown.statistics[tree].astype(np.float64), -STATISTICS_BITS)
+    nodes = [_Node(_ROOT, 0, 0, max(_LEAST_COVER, statistics[0, :2].sum()))]
+    rows = []  # of each node: left child, feature, threshold or leaf value, and gain
+    for place, (_, top, first, cover) in enumerate(nodes):
+        level, index = top, first
+        while level < study.depth and not grown.splits[tree, (1 << level) - 1 + index]:
+            level, index = level + 1, 2 * index
         if level == study.depth:
-            indices.append(0)
-            conditions.append(float(np.float32(values[node])))
-            return place
-        feature, last = divmod(int(grown.splits[tree, (1 << level) - 1 + node]) - 1, study.bins)
-        indices.append(feature)
-        conditions.append(float(np.float32(study.features[feature].limit(last))))
-        left[place] = add(place, level + 1, 2 * node)
-        right[place] = add(place, level + 1, 2 * node + 1)
-        return place
-
-    add(_ROOT, 0, 0)
-    count = len(left)
+            rows.append((-1, 0, float(np.float32(values[index])), 0.0))
+            continue
+        split = (1 << level) - 1 + index
+        feature, last = divmod(int(grown.splits[tree, split]) - 1, study.bins)
+        rows.append((len(nodes), feature, _threshold(study.features[feature], last), statistics[split, 2] * scale**2))
+        # Organisations count a few records with the sibling node, so the sides do not add up to the cover exactly.
+        sides = np.maximum(statistics[split, :2], _LEAST_COVER)
+        nodes += [_Node(place, level + 1, 2 * index + side, cover * sides[side] / sides.sum()) for side in (0, 1)]
+    left, indices, conditions, gains = map(list, zip(*rows, strict=True))
+    count, means = len(nodes), list(conditions)
+    for place in reversed(range(count)):
+        if (child := left[place]) >= 0:
+            means[place] = sum(means[each] * nodes[each].cover for each in (child, child + 1)) / nodes[place].cover
     return {
-        "base_weights": [0.0] * count,
+        "base_weights": means,
         "categories": [],
         "categories_nodes": [],
         "categories_segments": [],
@@ -105,13 +117,13 @@ def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float
         "default_left": [1] * count,  # Missing values are in bin 0, which always goes left.
         "id": tree,
         "left_children": left,
-        "loss_changes": [0.0] * count,
-        "parents": parents,
-        "right_children": right,
+        "loss_changes": gains,
+        "parents": [node.parent for node in nodes],
+        "right_children": [child + (child >= 0) for child in left],
         "split_conditions": conditions,
         "split_indices": indices,
         "split_type": [0] * count,
-        "sum_hessian": [0.0] * count,
+        "sum_hessian": [node.cover for node in nodes],
         "tree_param": {
             "num_deleted": "0",
             "num_feature": str(len(study.features)),
@@ -119,3 +131,11 @@ def _tree(study: Trees, grown: Ensemble, tree: int, values: npt.NDArray[np.float
             "size_leaf_vector": "1",
         },
     }
+
+
+def _threshold(feature: Feature, last: int) -> float:
+    """Return a split's threshold as float32, in which XGBoost compares: smaller values go left."""
+    limit = feature.limit(last)
+    half = 0.5 * 10.0**-feature.column.decimals if isinstance(feature.column, Number) else 0.5
+    below, middle, above = np.float32([limit - half, limit, limit + half]).tolist()
+    return float(middle if middle > below else above)  # Large amounts have no float32 between two cents.

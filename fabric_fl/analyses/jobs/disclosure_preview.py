@@ -15,7 +15,8 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl._text import in_words, listed
-from fabric_fl.analyses.boosting.trees import Trees
+from fabric_fl.analyses.boosting.accuracy_notices import coarse_columns, price_of_strict
+from fabric_fl.analyses.boosting.trees import WITHOUT_STRICT, Trees
 from fabric_fl.analyses.computation import Study
 from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.analyses.registry import analysis_of
@@ -55,6 +56,7 @@ class SelectedRecords:
         has_begun: Whether this analysis began under an older release, which saved no hashes of single records.
         patients: The patient population of these records, and the earlier populations that they are checked against.
         flow: Numbers of analysed and excluded people, with reasons; None if the analysis does not count them.
+        price: A sentence on what `strict` costs trees on these records; "" if that was not measured.
     """
 
     study: Study
@@ -68,6 +70,7 @@ class SelectedRecords:
     has_begun: bool = False
     patients: Patients = field(default_factory=Patients, repr=False)
     flow: OwnFlow | None = None
+    price: str = ""
 
 
 def name_of(task: TrainingTask) -> str:
@@ -143,13 +146,20 @@ def select_records(
             "These trees group records as earlier versions did, so all records of a group can be one patient's. "
             "A task file with a new `id` prevents that, but makes the trees less accurate."
         )
+    price = "" if begun is None else begun.price
+    if isinstance(study, Trees):
+        notices += coarse_columns(study, records)
+        if study.strict:
+            price = price_of_strict(study, records) if begun is None else price
+            notices.append(" ".join(filter(None, (study.strict_sentence, price, WITHOUT_STRICT))))
     if begun is None:
         notices += _newcomer_warnings(task, records, read, categorical, studies)
     if isinstance(study, Trees) and held_out is not None:
         held_out = study.with_outcome(study.eligible(held_out))
     corrected = 0 if choice is None else choice.corrected
+    is_legacy = has_begun is not None
     return SelectedRecords(
-        study, whole, records, held_out, read, unique, corrected, tuple(notices), has_begun is not None, patients, flow
+        study, whole, records, held_out, read, unique, corrected, tuple(notices), is_legacy, patients, flow, price
     )
 
 

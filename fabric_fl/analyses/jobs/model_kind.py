@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping
+import logging
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from fabric_fl._command_text import command_line
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.boosting.trees import Trees
 from fabric_fl.analyses.computation import FLOW, Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import analysis_class, analysis_of, new_study, read_study
 from fabric_fl.analyses.report import Report
+from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.data import DataSpec
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
@@ -23,6 +27,8 @@ from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.tasks.taskgroup import has_rounded_counts
 from fl_chaincode.records import Task
 from hlf.osutil.strictyaml import Field
+
+logger = logging.getLogger(__name__)
 
 
 def describe_study(request: ModelRequest) -> ModelDescription:
@@ -134,13 +140,34 @@ def study_results(task: TrainingTask, model: ModelBlob) -> Report:
     return study_of(task).report(committed_numbers(model))
 
 
-def save_xgboost(place: Path, task: Task, number: int, model: ModelBlob, state: object) -> Path:
-    """Write trees as the JSON that XGBoost loads."""
+def save_xgboost(
+    place: Path, task: Task, number: int, model: ModelBlob, state: object, earlier: Iterable[ModelBlob] | None = None
+) -> Path:
+    """Write trees as the JSON that XGBoost loads.
+
+    Before version 3 of the trees, each split's statistics are only in the model of its round, among the `earlier` ones.
+    Without these, the file is written with a warning.
+    """
     from fabric_fl.analyses.boosting.xgboost import to_xgboost
 
     study = study_of(TrainingTask.from_spec(task))
     assert isinstance(study, Trees)
-    place.write_text(to_xgboost(study, committed_numbers(model)), encoding="utf-8")
+    grown, cause = study.grown(committed_numbers(model)), ""
+    if not study.statistics_count and earlier is None:
+        cause = f"`{command_line('models', 'export', task.id, '--out', 'FILE.json')}` reads them"
+    elif not study.statistics_count and earlier is not None:
+        try:
+            rounds = (study.grown(committed_numbers(each)).statistics for each in earlier)
+            grown = replace(grown, statistics=sum(rounds, grown.statistics))
+        except BlobUnavailableError:
+            cause = "no store has them all. Grow the trees again in a new task"
+    if cause:
+        logger.warning(
+            "XGBoost will predict correctly with these trees, but its SHAP values, gains and covers will be wrong. "
+            "For a task of 0.5.0 or earlier, they need the models of all rounds, and %s.",
+            cause,
+        )
+    place.write_text(to_xgboost(study, grown), encoding="utf-8")
     return place
 
 

@@ -173,4 +173,6 @@ class SumsTrainer:
         copy = part.whole if self.table.rules.copies and not part.whole.is_packed else None
         studies, least = self._studies.about(part.patients), part.study.terms.schema.least
         compare = compare and not part.has_begun
-        return studies.begin(name_of(task), task.id, part.read, least, copy, compare=compare, flow=part.flow)
+        return studies.begin(
+            name_of(task), task.id, part.read, least, copy, compare=compare, flow=part.flow, price=part.price
+        )

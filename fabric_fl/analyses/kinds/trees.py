@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
 from fabric_fl._text import count_of
-from fabric_fl.analyses.boosting.trees import OF_PATIENTS, Trees
+from fabric_fl.analyses.boosting.trees import FINE, Trees
 from fabric_fl.analyses.calculator import Calculator, calculator_of
 from fabric_fl.analyses.computation import Model, Study
 from fabric_fl.analyses.kinds.sentences import COUNTED_TWICE, names, no_cause
@@ -30,8 +30,8 @@ class BoostedTrees(Analysis):
 
     @classmethod
     def new_study(cls, kind: str, fields: Mapping[str, Any], terms: DataSpec) -> Study:
-        """Create the `Study` of a new task, whose fixed groups count patients."""
-        return Trees(kind, {"v": OF_PATIENTS, **fields}, terms)
+        """Create the `Study` of a new task, which has the newest version."""
+        return Trees(kind, {"v": FINE, **fields}, terms)
 
     @property
     def _trees_study(self) -> Trees:

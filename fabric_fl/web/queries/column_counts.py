@@ -10,6 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fabric_fl.data import DataSpec
+from fabric_fl.data.counts import is_crowded
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import CELLS, Category, Column, Number
 from fabric_fl.tasks.taskgroup import has_rounded_counts
@@ -160,9 +161,9 @@ def _histogram(column: Number, cells: tuple[int, ...]) -> tuple[tuple[Bar, ...],
 
 
 def _interquartile_sentence(column: Number, cells: tuple[int, ...]) -> str:
-    """Return a sentence with a numeric column's quartiles, estimated from its bin counts; "" without counts."""
+    """Return a sentence with a numeric column's quartiles, estimated from its bin counts; "" if they show none."""
     total = sum(cells)
-    if not total:
+    if not total or is_crowded(cells):
         return ""
 
     def quantile(share: float) -> str:

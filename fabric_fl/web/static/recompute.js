@@ -589,7 +589,7 @@ const recompute = (() => {
 
   function trees(model, it) {
     const { depth, bins, features } = it, splitsOf = 2 ** depth - 1, leavesOf = 2 ** depth, one = 2 ** 20;
-    const border = 4 * (1 + it.trees * (splitsOf + leavesOf) + features.length);
+    const border = 4 * (1 + it.trees * (splitsOf + leavesOf) + features.length + it.statistics);
     const read = reader(totals(model.slice(0, border), it.organisations, 4).map((total) => Number(total) / it.organisations));
     const levels = read.one(), splits = range(it.trees).map(() => read.take(splitsOf)), leaves = range(it.trees).map(() => read.take(leavesOf));
     const gains = read.take(features.length), sums = totals(model.slice(border), it.organisations, 8).map(Number);

@@ -7,7 +7,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from committedstudy import SCHEMA, patients, study
-from studies import schema, tables_of
+from studies import run, schema, tables_of
 
 from fabric_fl.analyses.calculator import calculator_of
 from fabric_fl.analyses.errors import StudyError
@@ -50,6 +50,9 @@ def slowly(it, values):
 def test_calculator_predicts_the_same_as_the_model_for_each_record(name):
     kind, fields, text = STUDIES[name]
     made, model = study(kind, text=text, **fields)
+    if name == "trees":  # The best model can be one whose last tree lacks a level.
+        made.rounds -= 1
+        model, _ = run(made, tables_of([patients(site) for site in range(3)], schema(text)))
     frame = patients(5, 40).astype(object)
     if kind == "trees":
         frame.loc[:5, "age"] = ""

@@ -164,9 +164,9 @@ def test_strict_trees_are_tested_on_few_held_out_patients(tmp_path):
     assert 0 < len(np.unique(held_out.by_group())) < LEAST
 
 
-def test_trees_name_a_version_only_if_it_has_an_effect():
+def test_trees_name_version_2_only_if_it_has_an_effect():
     for text, strict, named in ((OF_PATIENTS, True, True), (OF_PATIENTS, False, False), (SCHEMA, True, False)):
-        study = requested_study("trees", {"strict": strict}, DataSpec(schema(text)), 3)
+        study = requested_study("trees", {"strict": strict, "v": 2}, DataSpec(schema(text)), 3)
         assert ("v" in study.fields) == named
 
 

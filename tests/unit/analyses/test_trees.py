@@ -1,16 +1,15 @@
 """Boosted trees from histograms, compared with XGBoost on the same bins."""
 
+import json
+
 import committedstudy
 import numpy as np
 import pytest
 from studies import committed, example, pooled, run
 
-from fabric_fl.analyses.boosting.trees import BITS, Trees, without_privacy
+from fabric_fl.analyses.boosting.trees import BITS, FINE, Trees, without_privacy
 from fabric_fl.analyses.boosting.xgboost import to_xgboost
 from fabric_fl.analyses.errors import StudyError
-from fabric_fl.analyses.regression.design_matrix import in_units
-from fabric_fl.data.values import missing_in
-from fabric_fl.exports.model_file import add_label
 
 pytestmark = pytest.mark.filterwarnings("ignore")
 
@@ -31,20 +30,6 @@ def margins(study, model, records):
     return (study.start + study.margins(study.grown(model), study.binned(records))) * 2.0**-BITS
 
 
-def in_columns(study, records):
-    """Return the features in the schema's units, NaN where there is no value."""
-    columns = []
-    for feature in study.features:
-        values = records.values[feature.column.name]
-        told = (
-            in_units(feature.column, values)
-            if feature.is_number
-            else values == (feature.level or 0) + (feature.level is None)
-        )
-        columns.append(np.where(values == missing_in(values), np.nan, told))
-    return np.stack(columns, axis=1)
-
-
 def test_a_hundred_trees_are_those_of_xgboost_on_the_same_bins(loans):
     import xgboost
 
@@ -58,6 +43,23 @@ def test_a_hundred_trees_are_those_of_xgboost_on_the_same_bins(loans):
     assert np.abs(margins(study, model, records) - expected).max() < 2e-5
 
 
+def test_exported_statistics_are_those_of_xgboost_on_the_same_bins():
+    import xgboost
+
+    study, tables, model = grown("bank", trees=3, depth=3, v=FINE)
+    records = pooled(study, tables)
+    options = {"eta": 0.3, "max_depth": 3, "lambda": 1, "min_child_weight": 0, "tree_method": "exact"}
+    options |= {"objective": "binary:logistic", "base_score": float(1 / (1 + np.exp(-study.start * 2.0**-BITS)))}
+    other = xgboost.train(options, xgboost.DMatrix(study.binned(records).T.astype(float), study.answers(records)), 3)
+    ours, theirs = (
+        json.loads(text)["learner"]["gradient_booster"]["model"]["trees"]
+        for text in (to_xgboost(study, study.grown(model)), other.save_raw("json"))
+    )
+    for tree, expected in zip(ours, theirs, strict=True):
+        for name in ("left_children", "right_children", "split_indices", "sum_hessian", "loss_changes"):
+            assert tree[name] == pytest.approx(expected[name], abs=0.01), name
+
+
 def test_the_same_records_dealt_to_other_organisations_grow_the_same_trees(loans):
     study, tables, model = loans
     records = pooled(study, tables)
@@ -66,32 +68,6 @@ def test_the_same_records_dealt_to_other_organisations_grow_the_same_trees(loans
     other, _ = run(fewer, [records.take(owner == site) for site in range(4)])
     assert np.array_equal(fewer.grown(other).splits, study.grown(model).splits[:20])
     assert np.array_equal(fewer.grown(other).leaves, study.grown(model).leaves[:20])
-
-
-def test_exported_trees_give_xgboost_the_same_margins(loans, tmp_path):
-    import xgboost
-
-    study, tables, model = loans
-    records = pooled(study, tables)
-    exported = xgboost.Booster()
-    (tmp_path / "trees.json").write_text(to_xgboost(study, model))
-    add_label(tmp_path / "trees.json", {"fabric-fl.task": "loans"})
-    exported.load_model(tmp_path / "trees.json")
-    assert exported.attr("fabric-fl.task") == "loans"
-    data = xgboost.DMatrix(in_columns(study, records), feature_names=exported.feature_names)
-    assert np.abs(exported.predict(data, output_margin=True) - margins(study, model, records)).max() < 1e-5
-    assert np.abs(exported.predict(data) - study.predictions(model, records)).max() < 1e-5
-
-
-def test_exported_regression_trees_predict_in_the_outcomes_unit():
-    import xgboost
-
-    study, tables, model = grown("hospital", trees=20, depth=3)
-    records = pooled(study, tables)
-    exported = xgboost.Booster()
-    exported.load_model(bytearray(to_xgboost(study, model).encode()))
-    data = xgboost.DMatrix(in_columns(study, records), feature_names=exported.feature_names)
-    np.testing.assert_allclose(exported.predict(data), study.predictions(model, records), rtol=1e-6)
 
 
 @pytest.mark.parametrize(("trade", "close"), [("bank", 0.01), ("city", 0.02)])

@@ -11,7 +11,6 @@ from studies import schema
 from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import DataSpec
-from fabric_fl.data.schema import canonical
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.tasks.continuation import next_task
@@ -38,10 +37,11 @@ def earlier(tmp_path):
     for msp_id in ORGANISATIONS:
         chain.client(msp_id).register(f"Clinic {msp_id}")
     draft = draft_of(tmp_path)
-    options = json.loads(draft.spec["model"]["architecture"])
-    del options["v"]
-    spec = draft.spec | {"model": draft.spec["model"] | {"architecture": canonical(options)}}
-    return ledger, store, create_task(ledger, store, CREATOR, replace(draft, spec=spec))
+    request = replace(draft.request, fields={**draft.request.fields, "v": 1, "flow": True})
+    task = create_task(ledger, store, CREATOR, replace(draft, request=request).with_terms(request.terms))
+    assert "v" not in json.loads(task.model.architecture)
+    assert task.model.size < draft.spec["model"]["size"]
+    return ledger, store, task
 
 
 def test_creating_the_task_again_changes_nothing(earlier, tmp_path):
@@ -55,7 +55,7 @@ def test_only_a_changed_file_replaces_the_task_and_gets_the_newest_version(earli
     ledger, store, task = earlier
     assert replace_task(ledger, store, CREATOR, draft_of(tmp_path)) == (task, None)
     new, cancelled = replace_task(ledger, store, CREATOR, draft_of(tmp_path, rate=0.1))
-    assert (cancelled, json.loads(new.model.architecture)["v"]) == ("stay", 2)
+    assert (cancelled, json.loads(new.model.architecture)["v"]) == ("stay", 3)
 
 
 def test_a_repetition_keeps_the_version(earlier):

@@ -159,8 +159,8 @@ def save_xgboost(
         try:
             rounds = (study.grown(committed_numbers(each)).statistics for each in earlier)
             grown = replace(grown, statistics=sum(rounds, grown.statistics))
-        except BlobUnavailableError:
-            cause = "no store has them all. Grow the trees again in a new task"
+        except BlobUnavailableError as error:
+            cause = f"{error.message}. Export again when a store has it, or grow the trees in a new task"
     if cause:
         logger.warning(
             "XGBoost will predict correctly with these trees, but its SHAP values, gains and covers will be wrong. "

@@ -71,13 +71,13 @@ class _Node(NamedTuple):
     Attributes:
         parent: The parent's index in XGBoost's arrays.
         level: Its depth in our tree.
-        index: Its place within that level.
+        position: Its place within that level.
         cover: Its records' sum of Hessians, by which XGBoost's explanations weight it.
     """
 
     parent: int
     level: int
-    index: int
+    position: int
     cover: float
 
 
@@ -137,5 +137,5 @@ def _threshold(feature: Feature, last: int) -> float:
     """Return a split's threshold as float32, in which XGBoost compares: smaller values go left."""
     limit = feature.limit(last)
     half = 0.5 * 10.0**-feature.column.decimals if isinstance(feature.column, Number) else 0.5
-    below, middle, above = np.float32([limit - half, limit, limit + half]).tolist()
+    below, middle, above = np.array([limit - half, limit, limit + half], np.float32).tolist()
     return float(middle if middle > below else above)  # Large amounts have no float32 between two cents.

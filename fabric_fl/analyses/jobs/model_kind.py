@@ -13,7 +13,7 @@ import numpy as np
 
 from fabric_fl._command_text import command_line
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.analyses.boosting.trees import Trees
+from fabric_fl.analyses.boosting.trees import FINE, Trees
 from fabric_fl.analyses.computation import FLOW, Model, Study
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import analysis_class, analysis_of, new_study, read_study
@@ -153,9 +153,9 @@ def save_xgboost(
     study = study_of(TrainingTask.from_spec(task))
     assert isinstance(study, Trees)
     grown, cause = study.grown(committed_numbers(model)), ""
-    if not study.statistics_count and earlier is None:
+    if study.version < FINE and earlier is None:
         cause = f"`{command_line('models', 'export', task.id, '--out', 'FILE.json')}` reads them"
-    elif not study.statistics_count and earlier is not None:
+    if study.version < FINE and earlier is not None:
         try:
             rounds = (study.grown(committed_numbers(each)).statistics for each in earlier)
             grown = replace(grown, statistics=sum(rounds, grown.statistics))

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from fabric_fl._text import listed
 from fabric_fl.aggregation import BlobError
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.progress import Notify, reported
@@ -67,8 +68,8 @@ def recompute(
 ) -> Recomputed:
     """Recompute the rounds of the task in an audit export, and list those that cannot be checked.
 
-    The export's manifest can claim that a round's updates were left out. Such a round is still recomputed if its inputs
-    are available. Otherwise it is listed as unchecked, never as correct.
+    The export's manifest can claim that a round's updates were left out or freed. Such a round is still recomputed if
+    its inputs are available. Otherwise it is listed as unchecked, never as correct.
 
     Args:
         ledger: The ledger rebuilt from the export's blocks.
@@ -80,7 +81,7 @@ def recompute(
     Raises:
         BlobStoreError: The recomputed models cannot be written.
     """
-    task, withheld = about["task"], set(about.get("withheld", ()))
+    task, excuses = about["task"], _claimed_reasons(about)
     findings: list[Finding] = []
     rounds: list[RoundReplay] = []
     unchecked: dict[int, UncheckedRound] = {}
@@ -99,14 +100,14 @@ def recompute(
             for replayed in reported(replay.rounds(), head.round, "checked {} rounds", notify):
                 if isinstance(replayed, UncommittedRound):
                     uncommitted.append(replayed)
-                elif replayed.recomputed is None and (replayed.number in withheld or replayed.past):
+                elif replayed.recomputed is None and (str(replayed.number) in excuses or replayed.past):
                     wrong = [each for each in replayed.findings if each.what != "blob"]
                     findings += [replace(each, where=f"round {replayed.number}") for each in wrong]
                     unchecked[replayed.number] = UncheckedRound(
                         replayed.number,
                         replayed.j,
                         replayed.committed,
-                        _WITHHELD_REASON if replayed.number in withheld else _EXPIRED_REASON,
+                        excuses.get(str(replayed.number), _EXPIRED_REASON),
                         replayed.dissents,
                     )
                 else:
@@ -131,3 +132,13 @@ def recompute(
         if number not in done
     ]
     return Recomputed(tuple(rounds), tuple(rest), tuple(uncommitted), tuple(findings), has_ended)
+
+
+def _claimed_reasons(about: Mapping[str, Any]) -> dict[str, str]:
+    """Return the manifest's reasons why rounds lack their files, by the rounds' numbers as text."""
+    freed = {
+        number: f"the exporter says that {listed(names)} freed its files"
+        for number, names in about.get("freed", {}).items()
+        if names
+    }
+    return freed | dict.fromkeys(map(str, about.get("withheld", ())), _WITHHELD_REASON)

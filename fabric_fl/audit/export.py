@@ -38,7 +38,10 @@ ABOUT = {
     "task": str,
     "withheld": list,
 }
-"""The manifest's fields besides the list of files, with their types. Schema 1 has no `withheld`."""
+"""The manifest's fields besides the list of files, with their types. Schema 1 has no `withheld`.
+
+If files were freed, there is also `freed`: the MSP IDs of those who freed them, by the round's number.
+"""
 
 
 @dataclass(frozen=True)
@@ -114,6 +117,7 @@ def export(
             "schema": SCHEMA,
             "task": task_id,
             "withheld": list(blobs.withheld),
+            **({"freed": {str(number): list(names) for number, names in blobs.freed.items()}} if blobs.freed else {}),
         }
         blob_files = {f"blobs/{digest}": file.path for digest, file in blobs.files.items()}
         archive.write(path, about, {archive.BLOCKS: stored, **certificates, **blob_files})

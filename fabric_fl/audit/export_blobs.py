@@ -6,11 +6,11 @@ A round's updates are included only if the exporter validates that round.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from fabric_fl.aggregation import BlobError, BlobFile
 from fabric_fl.audit.archive import MAX_BLOBS
-from fabric_fl.audit.freed import summed_reveals
+from fabric_fl.audit.freed import FreedFiles, summed_reveals
 from fabric_fl.audit.progress import Notify, reported
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
@@ -27,11 +27,13 @@ class Blobs:
         files: Blob files by digest.
         missing: Digests of the blobs that no store has any more.
         withheld: Numbers of the committed rounds whose updates are omitted, as the exporter is not their validator.
+        freed: For each round that lacks files only because they were freed, the organisations that freed them.
     """
 
     files: Mapping[str, BlobFile]
     missing: tuple[str, ...]
     withheld: tuple[int, ...]
+    freed: Mapping[int, tuple[str, ...]] = field(default_factory=dict)
 
 
 def validated_rounds(rounds: Iterable[Round], organisation: str | None) -> set[int]:
@@ -57,17 +59,23 @@ def collect(
     models = CommittedModels(ledger, reader, task, patience=0)
     collected = _BlobCollector(reader, models)
     collected.model(0, task.model.initial)
+    head = ledger.head(task.id)
+    statements, freed, lacks_base = FreedFiles(reader, models, head), {}, False
     for round_ in reported(rounds, len(rounds), "collected the blobs of {} rounds", notify):
         if round_.status != COMMITTED:
             continue
         record = models.record(round_.j)
+        is_whole = round_.number in own and collected.updates(ledger, record, round_.number)
+        needs_reason = (lacks_base or not is_whole) and round_.j > head.j - task.horizon_rounds
         if round_.number not in own:
             withheld.append(round_.number)
-        elif collected.updates(ledger, record, round_.number):
-            continue
-        collected.model(round_.j, record.digest)
-        collected.state(round_.j, record.state)
-    return Blobs(dict(sorted(collected.files.items())), tuple(sorted(collected.missing)), tuple(withheld))
+        elif needs_reason and (names := statements.freed_by(record, ledger.updates(task.id, round_.number))):
+            freed[round_.number] = names
+        if not is_whole or round_.number in freed:
+            collected.model(round_.j, record.digest)
+            collected.state(round_.j, record.state)
+        lacks_base = not collected.missing.isdisjoint((record.digest, record.state))
+    return Blobs(dict(sorted(collected.files.items())), tuple(sorted(collected.missing)), tuple(withheld), freed)
 
 
 def _require_listable(task: Task, rounds: Iterable[Round], own: set[int]) -> None:

@@ -101,6 +101,7 @@ def verify(
     if expected is None:
         finding = Finding("file", None, f"its schema is {about.get('schema')!r}; known are 1 to {SCHEMA}", MANIFEST)
         return Verification(about, findings=(finding,))
+    expected = expected | {"freed": dict} if "freed" in about else expected
     if {name: type(value) for name, value in about.items()} != expected or not _has_valid_lists(about):
         return Verification(about, findings=(Finding("file", None, "it is not a manifest of an export", MANIFEST),))
     try:
@@ -111,8 +112,9 @@ def verify(
 
 
 def _has_valid_lists(about: Mapping[str, Any]) -> bool:
-    numbers, digests = about.get("withheld", ()), about["missing"]
-    return all(type(number) is int for number in numbers) and all(isinstance(digest, str) for digest in digests)
+    numbers, texts = about.get("withheld", ()), (about["missing"], *about.get("freed", {}).values())
+    has_texts = all(isinstance(each, list) and all(isinstance(text, str) for text in each) for each in texts)
+    return has_texts and all(type(number) is int for number in numbers)
 
 
 def _verify_blocks_and_rounds(

@@ -343,6 +343,7 @@ def test_a_shortened_export_reports_its_last_block_and_fewer_rounds(exported: Ex
         {"schema": True},
         {"withheld": ["1"]},
         {"missing": [1]},
+        {"freed": {"1": "Org1MSP"}},
     ],
     ids=str,
 )

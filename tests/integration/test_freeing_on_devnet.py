@@ -48,3 +48,8 @@ def test_the_command_and_the_service_free_a_task_and_audits_say_so(tmp_path):
             audited = run(folder, "audit", "old")
             assert audited.exit_code == 3
             assert f"not kept: {FREED} freed the files of rounds 1 to 2" in audited.stderr
+
+        assert run(first, "audit", "export", "old", tmp_path / "old.tar").exit_code == 0
+    verified = run(first, "audit", "verify", tmp_path / "old.tar")
+    assert (verified.exit_code, verified.stdout.count(f"the exporter says that {FREED} freed its files")) == (0, 2)
+    assert verified.stdout.splitlines()[-1].startswith("the chain holds")

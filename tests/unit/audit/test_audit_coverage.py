@@ -16,6 +16,7 @@ from fabric_fl.aggregation import AggregationResult, BlobFile, RoundInputs
 from fabric_fl.audit.coverage import Recomputed, recompute
 from fabric_fl.audit.export_blobs import Blobs, collect
 from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.blobs.statements import FreeingStatement
 from fabric_fl.ledger import FLLedger
 from fl_chaincode import hashes
 
@@ -183,3 +184,17 @@ def test_garbage_that_a_majority_committed_as_a_model_is_exported_and_the_majori
 
 def committed_size(consortium: Consortium) -> int:
     return consortium.ledgers["Org1MSP"].task(TASK).model.size
+
+
+def test_an_export_names_freed_rounds_also_one_that_lacks_only_its_base(succeeded: Consortium, tmp_path: Path) -> None:
+    ledger = succeeded.ledgers["Org1MSP"]
+    lose(succeeded, {*updates(ledger, 1), ledger.model(TASK, 1).digest})
+    assert collected(succeeded).freed == {}
+    for msp_id, store in succeeded.stores.items():
+        FreeingStatement(frozenset()).publish(store, msp_id, ledger.head(TASK))
+
+    held = collected(succeeded)
+    assert held.freed == {1: ORGANISATIONS, 2: ORGANISATIONS[:2]}
+    done = recomputed(succeeded, held, tmp_path, freed={str(number): names for number, names in held.freed.items()})
+    assert (done.rounds, done.findings) == ((), ())
+    assert done.unchecked[1].why == "the exporter says that Org1MSP and Org2MSP freed its files"

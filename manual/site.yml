@@ -54,6 +54,7 @@ nav:
   - Guides:
       - Train:
           - own-code.md
+          - Lightning, Trainer and JAX: recipes.md
           - Coming from Flower: flower.md
           - TensorFlow Federated: tff.md
           - models.md

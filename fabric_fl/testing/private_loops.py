@@ -120,7 +120,8 @@ class _Loop:
             )
         self.largest_batch = max(_SMALL, records_at_once([part.value for part in weights.sent]))
         fields = {"id": "check", "trainers": ["Org1MSP"], "purpose": "check", "privacy": {"noise": 1}} | fields
-        spec = specification("task", canonical.encode(draft_of(weights_of(net), fields).spec).decode())
+        described = weights_of(net, send=weights.class_weights())  # A task with `privacy` has no local arrays.
+        spec = specification("task", canonical.encode(draft_of(described, fields).spec).decode())
         self._task = replace(TrainingTask.from_spec(spec), epochs=1)
         self._weights, self._fit = weights, fit
         self._job = Job.of(self._task, 0, weights.device, self.records, data=data, examples=self.records)

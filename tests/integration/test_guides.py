@@ -21,6 +21,7 @@ RUN_ELSEWHERE = {
     "own-kinds": "integration/test_check_kind.py",
     "own-library": "integration/test_own_library.py",
     "own-studies": "unit/analyses/test_analysis_plugins.py",
+    "recipes": "libraries/recipes_torch_cases.py",
     "tff": "integration/test_api_page.py",
 }
 MARKS = {"operations": needs_fabric, "browser": LONG, "crossing": LONG, "decisions": LONG, "statistics": LONG}

@@ -43,6 +43,27 @@ class OwnKerasChecks:
 
         assert (result.number, type(result.model)) == (2, keras.Sequential)
 
+    @pytest.mark.parametrize(("restored", "warnings"), [("before fit", 1), ("by a callback", 1), ("after fit", 0)])
+    def test_training_from_a_checkpoints_weights_is_warned_of(self, keras, tmp_path, caplog, restored, warnings):
+        model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1)])
+        model.compile(keras.optimizers.SGD(0.01), "mse")
+        checkpoint, begin = [array + 1 for array in model.get_weights()], keras.callbacks.CallbackList.on_epoch_begin
+
+        def resuming(model, job):
+            def restore(moment):
+                if moment == restored:
+                    model.set_weights(checkpoint)
+
+            restore("before fit")
+            callback = keras.callbacks.LambdaCallback(on_train_begin=lambda _: restore("by a callback"))
+            model.fit(*job.data, epochs=2, verbose=0, callbacks=[callback])
+            restore("after fit")
+
+        OwnTask(tmp_path, model).rounds(2, DATA, model=model, fit=resuming)
+
+        assert caplog.text.count("has not started from the committed weights in round 1") == warnings
+        assert keras.callbacks.CallbackList.on_epoch_begin is begin
+
     def test_a_loop_trains_the_scripts_own_model_as_fit_does(self, keras):
         model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1, kernel_initializer="zeros", use_bias=False)])
         model.compile(keras.optimizers.SGD(0.01), "mse")

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from typing import Any
 
@@ -17,14 +17,19 @@ class IdleFitCheck:
         self._has_stepped = self._has_ever_stepped = False
 
     @contextmanager
-    def counting_steps(self) -> Iterator[None]:
-        """Begin a round, and note the steps of all PyTorch optimizers in the block."""
+    def counting_steps(self, before_step: Callable[[Any], None]) -> Iterator[None]:
+        """Begin a round, note the steps of all PyTorch optimizers in the block, and pass each to `before_step`."""
+
+        def note(optimizer: Any, *_: Any) -> None:
+            self.note_step()
+            before_step(optimizer)
+
         self._has_stepped = False
         hook: Any = nullcontext()
         if "torch" in sys.modules:
             from torch.optim.optimizer import register_optimizer_step_pre_hook
 
-            hook = register_optimizer_step_pre_hook(lambda *_: self.note_step())
+            hook = register_optimizer_step_pre_hook(note)
         with hook:
             yield
 

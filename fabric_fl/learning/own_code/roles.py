@@ -103,6 +103,11 @@ def matching(parts: Sequence[Part], pattern: str) -> list[int]:
     ]
 
 
+def named_places(parts: Sequence[Part], chosen: Mapping[str, Sequence[str]]) -> set[int]:
+    """Return the positions of the arrays that any pattern of `send`, `statistics` or `local` selects."""
+    return {place for patterns in chosen.values() for pattern in patterns for place in matching(parts, pattern)}
+
+
 def with_chosen_roles(parts: Sequence[Part], chosen: Mapping[str, Sequence[str]]) -> list[Part]:
     """Return the arrays with the roles that the patterns of `send`, `statistics` and `local` give them."""
     result = list(parts)

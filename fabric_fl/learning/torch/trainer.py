@@ -26,6 +26,7 @@ from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_ignored_steps, warn_of_unread_share
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.own_code.start_check import StartCheck
 from fabric_fl.learning.seeding import ConstantSeedCheck, seeded
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
@@ -116,7 +117,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         is_builder = callable(model) and not isinstance(model, torch.nn.Module)
         self._own = model() if is_builder else model
         self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
-        self._constant_seed, self._idle_fit = ConstantSeedCheck(), IdleFitCheck()
+        self._constant_seed, self._idle_fit, self._start = ConstantSeedCheck(), IdleFitCheck(), StartCheck()
         self._device = _device(device)
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
@@ -307,14 +308,17 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         module.train()
         penalty, site = Penalty(task, [part for _, part in module.parts()]), self.site
         own: dict[str, Any] = {} if site is None else {"organisation": site.name}
-        if site is not None and not task.is_alone:  # A local model for comparison must not log as a round.
-            own["log"] = partial(site.metrics.log, task.round)
+        metrics = None if site is None or task.is_alone else site.metrics  # A model for comparison has no rounds.
+        if metrics is not None:
+            own["log"] = partial(metrics.log, task.round)
+        committed = [part for name, part in module.parts() if name in learnt]
         data = self._data.in_form_of(self._given)
         job, read = track_reads(Job.of(task, seed, self._device, len(self._data), penalty=penalty, data=data, **own))
         calling = nullcontext() if site is None else site.calling("fit")
         with (
             _keeping_unsent_weights(module),
-            self._idle_fit.counting_steps(),
+            self._idle_fit.counting_steps(self._start.note_step),
+            self._start.around_fit(committed, task.round, str(self.own_code_of), metrics),
             self._constant_seed.around_fit(seed),
             calling,
         ):

@@ -8,7 +8,7 @@ from typing import Any, Literal, get_args
 
 from fabric_fl.ledger.display_names import joined, named
 
-Kind = Literal[
+LedgerKind = Literal[
     "left-out",
     "overlong",
     "many-examples",
@@ -19,7 +19,9 @@ Kind = Literal[
     "diverges",
     "scores-missing",
 ]
-KINDS: tuple[Kind, ...] = get_args(Kind)
+Kind = LedgerKind | Literal["replaced-weights"]
+KINDS: tuple[LedgerKind, ...] = get_args(LedgerKind)
+"""The kinds that the ledger shows."""
 
 
 @dataclass(frozen=True)
@@ -28,7 +30,7 @@ class TaskProblem:
 
     Attributes:
         kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`
-            or `scores-missing`.
+            or `scores-missing`. An organisation's own `Result` may also have `replaced-weights`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

@@ -60,7 +60,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         warn_revoked(session.ledger, task, wanted)
     history = AnalysisHistory(ConnectionProfile.load(profile).participant.private)
     flow = history.flow_of(task)  # of this organisation's records; None if unknown
-    own = " ".join(filter(None, (flow and flow.sentence, history.price_of(task))))
+    own = " ".join(filter(None, (flow.sentence if flow else "", history.price_of(task))))
     if not report.records and form in ("csv", "formula"):
         raise FabricFLError(
             report.title,

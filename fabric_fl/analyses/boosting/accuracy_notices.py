@@ -21,7 +21,7 @@ _MAX_TREES, _MAX_RECORDS = 100, 30_000  # so that the trial takes seconds
 
 
 def price_of_strict(study: Trees, records: Table) -> str:
-    """Return a sentence that compares trees with and without the groups of `strict`, by cross-validation.
+    """Return a text that compares trees with and without the groups of `strict`, by cross-validation.
 
     It is "" if the records are too few for that, or hardly differ in their outcome.
     """
@@ -45,7 +45,8 @@ def price_of_strict(study: Trees, records: Table) -> str:
     strict, free = (metric(predicted, outcomes) for predicted in margins)
     return (
         f"In a trial of {count_of(trees, 'tree')} on {len(outcomes):,} of your records, the cross-validated {name} was "
-        f"{strict:.3f} with `strict`, and {free:.3f} without."
+        f"{strict:.3f} with `strict`, and {free:.3f} without. All organisations together have more groups, and can "
+        "expect a smaller difference."
     )
 
 

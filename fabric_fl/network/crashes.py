@@ -1,4 +1,4 @@
-"""Find the network's processes that keep crashing, although supervisord restarts them each time."""
+"""Find the network's processes that keep crashing, although supervisord or Docker restarts them each time."""
 
 from __future__ import annotations
 
@@ -34,6 +34,7 @@ def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
     since = f"{datetime.datetime.now().astimezone() - _PERIOD:%Y-%m-%d %H:%M:%S}"  # supervisord logs the local time.
     log = _tail(home.logs / "supervisord.log").rpartition("supervisord started with pid")[2]
     exits = Counter(name for moment, name in _EXIT.findall(log) if moment >= since)
+    exits.update({process.name: process.restarts or 0 for process in processes})  # Docker keeps only their number.
     return [
         process.name
         for process in processes

@@ -10,6 +10,7 @@ from typing import Protocol
 
 from fabric_fl.network.devnet import DevnetEngine
 from fabric_fl.network.directory import Home
+from fabric_fl.network.docker.client import DESKTOP_REMEDY, Docker
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
@@ -84,10 +85,11 @@ def choose_engine(
         raise EngineError(f"there is no runtime {runtime!r}", remedy="FABRIC_RUNTIME is native or docker.")
     if name == "devnet":
         return DevnetEngine(), "devnet: the embedded ledger, one process without fault tolerance or decentralisation."
+    advice = ""
     if runtime == "docker":
-        from fabric_fl.network.docker.client import Docker
-
-        Docker.find(environ)
+        docker = Docker.find(environ)
+        docker.require_supported()
+        advice = f" {DESKTOP_REMEDY}" if docker.is_desktop else ""
     if not (missing := missing_programs(environ, home)):
         from fabric_fl.network.fabric.engine import FabricEngine
 
@@ -96,7 +98,7 @@ def choose_engine(
         }
         where = f"its programs from {binaries['peer'].parent}"
         if runtime == "docker":
-            return FabricEngine(binaries, runtime), f"Hyperledger Fabric in Docker containers, with {where}."
+            return FabricEngine(binaries, runtime), f"Hyperledger Fabric in Docker containers, with {where}.{advice}"
         return FabricEngine(binaries), f"Hyperledger Fabric, {where}."
     not_found = f"{', '.join(missing)} not found on PATH or in FABRIC_BIN"
     if name == "fabric" or runtime == "docker" or environ.get("FABRIC_BIN"):

@@ -44,10 +44,10 @@ class EngineError(NetworkError):
 
 
 class DockerError(EngineError):
-    """Docker or Docker Compose is missing or does not respond, or a Docker command failed."""
+    """Docker or Docker Compose is missing, unsupported or does not respond, or a Docker command failed."""
 
     code = "FL-NETWORK-DOCKER"
-    remedy = "Start Docker (its Compose plugin is needed too), or leave FABRIC_RUNTIME out to run without containers."
+    remedy = "Correct what Docker's message names, and run the command again."
 
 
 class PortTakenError(NetworkError):

@@ -17,6 +17,7 @@ from fabric_fl.network import crashes, orphans, readiness
 from fabric_fl.network.consortium import CHAINCODE_NAME, HOST_AND_PORT, Address, Consortium, address_rule
 from fabric_fl.network.devnet import DEVNET
 from fabric_fl.network.directory import Home
+from fabric_fl.network.docker.client import DESKTOP_REMEDY, Docker
 from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.service import check_unit
@@ -132,7 +133,9 @@ def up(
         listen=tuple(sorted((listen or {}).items(), key=lambda item: item[0])),
     )
     chosen.check(requested)
-    with place.locked(), _with_known_remedy(place):
+    with place.locked(), _with_known_remedy(place, chosen.runtime):
+        if chosen.runtime == "docker" and not place.record.exists():
+            _remove_abandoned_containers(place)
         plan = resolve_ports(place, requested)
         before = load(place).consortium if place.record.exists() else None
         kept = set(before.addresses().values()) if before is not None else set()
@@ -188,6 +191,14 @@ def up(
     return RunningNetwork(place.root, plan)
 
 
+def _remove_abandoned_containers(place: Home) -> bool:
+    """Remove the containers of a network whose directory has been deleted; return whether there were any."""
+    containers = runner_of(place, "docker")
+    if has_any := containers.is_running():
+        containers.shutdown()
+    return has_any
+
+
 def _report_service(place: Home, tell: Callable[[str], None]) -> None:
     """Warn if the network's unit in systemd has not started the site."""
     unit = InstalledUnit.find(place) if ServiceSettings.load(place) is not None else None
@@ -196,13 +207,15 @@ def _report_service(place: Home, tell: Callable[[str], None]) -> None:
 
 
 @contextmanager
-def _with_known_remedy(place: Home) -> Iterator[None]:
-    """Replace the general remedy of an error about a crash if its cause is known."""
+def _with_known_remedy(place: Home, runtime: str) -> Iterator[None]:
+    """Replace the general remedy of an error about a node that is not ready, if its cause is known or likely."""
     try:
         yield
     except NotReadyError as error:
         if remedy := crashes.known_remedy(place, error.message):
             raise NotReadyError(error.message, remedy=remedy) from error
+        if runtime == "docker" and Docker.find().is_desktop:
+            raise NotReadyError(error.message, remedy=f"{error.remedy} {DESKTOP_REMEDY}") from error
         raise
 
 
@@ -279,7 +292,7 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
     if not place.root.exists():  # The directory was deleted, but the network's processes may still be running.
         ran = bool(orphans.find(place))
         orphans.end(place, grace_s=STOP_SECONDS)
-        return ran
+        return (os.environ.get("FABRIC_RUNTIME") == "docker" and _remove_abandoned_containers(place)) or ran
     with place.locked():
         supervisor = runner_of(place)
         ran = supervisor.is_running() or bool(orphans.find(place))

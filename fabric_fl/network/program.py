@@ -71,13 +71,20 @@ class Program:
 
 @dataclass(frozen=True)
 class ProcessStatus:
-    """A program's state in supervisord's words; pid 0 when it does not run."""
+    """A program's state in supervisord's words; pid 0 when it does not run.
+
+    Attributes:
+        restarts: How often Docker has restarted its container since the last command started it; None without one.
+        health: The result of its container's health check: starting, healthy or unhealthy; "" without one.
+    """
 
     name: str
     state: str
     pid: int
     uptime_s: int
     detail: str
+    restarts: int | None = None
+    health: str = ""
 
 
 def program_environment(environ: Mapping[str, str]) -> dict[str, str]:

@@ -78,6 +78,8 @@ def restore(
     if engine is not None and plan.engine == "fabric":
         authorities = {each.name for each in load_topology(plan.consortium, Layout.of(place)).authorities}
         programs, runner = engine.programs(plan, place), runner_of(place, plan.runtime)
+        if plan.runtime == "docker":
+            runner.shutdown()  # Containers that have outlived a lost folder would keep their mounts of it.
         runner.prepare(programs, notify)
         runner.run([program for program in programs if program.name in authorities])
     renewal.renew(place.root)

@@ -51,6 +51,10 @@ def images():
     return path.read_text().split() if path.exists() else []
 
 
+def answer(name, usual):
+    return (PLACE / name).read_text() if (PLACE / name).exists() else usual
+
+
 def compose_version(_arguments):
     if (PLACE / "plain").exists():
         sys.exit("docker: unknown command: docker compose\n\nRun 'docker --help' for more information")
@@ -196,7 +200,8 @@ def logs(_file, arguments):
 
 
 PLAIN = {
-    "info": lambda _: print("28.0.1"),
+    "info": lambda _: print(answer("system", "Debian GNU/Linux 12 (bookworm) [name=seccomp,profile=default]")),
+    "version": lambda _: print(answer("version", "1.41 20.10.24+dfsg1")),
     "compose": compose_version,
     "image": image,
     "pull": take_image,

@@ -258,10 +258,9 @@ def copied(dockerfile: Path) -> set[str]:
     return {name for line in lines for name in line.split()}
 
 
-@pytest.mark.parametrize("folder", ["deploy", "chaincode"])
-def test_docker_context_has_only_the_copied_files_and_no_keys(folder):
-    names = copied(ROOT / folder / "Dockerfile")
-    lines = (ROOT / folder / "Dockerfile.dockerignore").read_text().splitlines()
+def test_docker_context_has_only_the_copied_files_and_no_keys():
+    names = copied(DEPLOY / "Dockerfile") | copied(ROOT / "chaincode" / "Dockerfile")
+    lines = (ROOT / ".dockerignore").read_text().splitlines()
     ignored, *patterns = [line for line in lines if not line.startswith("#")]
     let_in = {pattern.removeprefix("!") for pattern in patterns if pattern.startswith("!")}
 

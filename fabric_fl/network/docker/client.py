@@ -3,22 +3,33 @@
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import subprocess
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 from fabric_fl.network.errors import DockerError
 
+DESKTOP_REMEDY = (
+    "On Docker Desktop, the nodes answer only with host networking, which needs version 4.34 or newer. Switch it on "
+    "under Settings, Resources, Network."
+)
 _ANSWER_SECONDS = 20.0
+_OLDEST_API = (1, 41)  # that of Docker Engine 20.10
+_SHOWN_LINES = 20  # A failed build names its cause well before its last line.
+_COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+_WITHOUT_DOCKER = "or leave FABRIC_RUNTIME out to run without containers."
 
 
 @dataclass(frozen=True)
 class Docker:
-    """Runs the `docker` executable at the path `program`."""
+    """Runs the `docker` executable at the path `program`. `system` has its engine's system and security options."""
 
     program: Path
+    system: str = ""
 
     @classmethod
     def find(cls, environ: Mapping[str, str] = os.environ) -> Docker:
@@ -29,14 +40,45 @@ class Docker:
         """
         program = shutil.which("docker", path=environ.get("PATH", ""))
         if program is None:
-            raise DockerError("FABRIC_RUNTIME=docker, and there is no docker on the PATH")
+            raise DockerError(
+                "FABRIC_RUNTIME=docker, and there is no docker on the PATH",
+                remedy=f"Install Docker with its Compose plugin, {_WITHOUT_DOCKER}",
+            )
         docker = cls(Path(program))
-        docker.run("info", "--format", "{{.ServerVersion}}")
+        try:
+            system = docker.run("info", "--format", "{{.OperatingSystem}} {{.SecurityOptions}}")
+        except DockerError as error:
+            remedy = f"Start Docker and check that your user may run `docker info`, {_WITHOUT_DOCKER}"
+            raise DockerError(error.message, remedy=remedy) from error
         try:
             docker.run("compose", "version", "--short")
         except DockerError as error:
-            raise DockerError("docker has no Compose: `docker compose version` fails") from error
-        return docker
+            raise DockerError(
+                f"docker has no Compose: `docker compose version` fails{_separate_compose(environ)}",
+                remedy="Install Compose 2 or newer as a plugin: docker-compose-plugin among Docker's own packages, or "
+                "the program docker-compose in ~/.docker/cli-plugins.",
+            ) from error
+        return cls(docker.program, system)
+
+    @property
+    def is_desktop(self) -> bool:
+        """Whether the engine is Docker Desktop's, which runs in a virtual machine."""
+        return "Docker Desktop" in self.system
+
+    def require_supported(self) -> None:
+        """Raise `DockerError` if the engine is too old, or if its containers cannot run as this user."""
+        # Other engines that serve Docker's API have their own version numbers.
+        answer = self.run("version", "--format", "{{.Server.APIVersion}} {{.Server.Version}}")
+        if (found := re.match(r"(\d+)\.(\d+) (\S+)", answer)) and (int(found[1]), int(found[2])) < _OLDEST_API:
+            raise DockerError(
+                f"Docker Engine {found[3]} is too old", remedy=f"Install version 20.10 or newer, {_WITHOUT_DOCKER}"
+            )
+        for option, kind in (("name=rootless", "is rootless"), ("name=userns", "remaps user IDs")):
+            if option in self.system:
+                raise DockerError(
+                    f"this Docker {kind}, so its containers could not read your keys",
+                    remedy=f"Use an engine that runs as root and keeps user IDs, {_WITHOUT_DOCKER}",
+                )
 
     def run(self, *arguments: str, seconds: float = _ANSWER_SECONDS) -> str:
         """Run a Docker command and return its standard output.
@@ -62,7 +104,13 @@ class Docker:
         except OSError as error:
             raise DockerError(f"{shown} cannot be started: {error.strerror}") from error
         if done.returncode:
-            lines = [line for line in f"{done.stdout}\n{done.stderr}".splitlines() if line.strip()]
+            lines = [line for line in _COLOUR.sub("", f"{done.stdout}\n{done.stderr}").splitlines() if line.strip()]
+            if arguments[0] == "build":
+                raise DockerError(
+                    "\n  ".join([f"{shown} failed. Its last lines are:", *lines[-_SHOWN_LINES:]]),
+                    remedy="Correct what these lines name, and run the command again. A build downloads packages, so "
+                    "behind a proxy, Docker needs it under `proxies` in ~/.docker/config.json.",
+                )
             raise DockerError(f"{shown}: {lines[-1].strip() if lines else f'exit code {done.returncode}'}")
         return done.stdout
 
@@ -73,3 +121,12 @@ class Docker:
         except DockerError:
             return False
         return True
+
+
+def _separate_compose(environ: Mapping[str, str]) -> str:
+    """Return a clause that says why the program `docker-compose` does not serve; "" if it is not installed."""
+    if program := shutil.which("docker-compose", path=environ.get("PATH", "")):
+        with suppress(DockerError):
+            version = Docker(Path(program)).run("version", "--short").strip()
+            return f", and docker-compose {version} is {'too old' if version.startswith('1.') else 'not its plugin'}"
+    return ""

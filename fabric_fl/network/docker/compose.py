@@ -165,7 +165,9 @@ class Compose:
         return self._found
 
     def _compose_arguments(self) -> list[str]:
-        return ["compose", "--project-name", project(self._home), "--file", str(self._home.compose_file)]
+        # If the file has been deleted, Compose finds the containers by the project's name.
+        file = ["--file", str(self._home.compose_file)] if self._home.compose_file.exists() else []
+        return ["compose", "--project-name", project(self._home), *file]
 
     def _run_docker_compose(self, *arguments: str, seconds: float) -> str:
         return self._docker.run(*self._compose_arguments(), *arguments, seconds=seconds)
@@ -202,6 +204,8 @@ def _container_status(container: dict[str, Any]) -> ProcessStatus:
         pid=state["Pid"],
         uptime_s=_seconds_since(state["StartedAt"]) if state["Pid"] else 0,
         detail=", ".join(filter(None, words)),
+        restarts=count,
+        health=health,
     )
 
 

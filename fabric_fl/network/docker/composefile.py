@@ -20,6 +20,10 @@ from fabric_fl.network.supervision import LOG_FILES, LOG_MEGABYTES, STOP_SECONDS
 
 # The official images declare these unused paths as volumes. A tmpfs on each keeps anonymous volumes from piling up.
 _UNUSED = ("/etc/hyperledger/fabric", "/var/hyperledger")
+# Compose gives a container the proxies of Docker's config.json, unless its service names these variables.
+_WITHOUT_PROXIES = {
+    name: "" for kind in ("http", "https", "ftp", "all", "no") for name in (f"{kind}_proxy", f"{kind.upper()}_PROXY")
+}
 
 
 def project(home: Home) -> str:
@@ -53,7 +57,7 @@ def _compose_service(home: Home, program: Program, container: Container) -> dict
         "user": f"{os.getuid()}:{os.getgid()}",
         "working_dir": str(home.root),
         "network_mode": "host",
-        "environment": dict(program.environment),
+        "environment": _WITHOUT_PROXIES | dict(program.environment),
         "volumes": [
             *(_bind_mount(home, path, read_only=True) for path in container.reads),
             *(_bind_mount(home, path, read_only=False) for path in container.writes),

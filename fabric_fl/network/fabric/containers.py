@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import importlib.metadata
 import importlib.util
 from collections.abc import Sequence
@@ -19,7 +20,8 @@ from fabric_fl.network.store.store_profile import blobs_folder, store_profile
 from fl_chaincode.release import rules_digest
 
 CHAINCODE_IMAGE = "fabric-fl-chaincode"
-_DIGITS = 16  # hex digits of the contract's source digest in the image's tag
+_STORE_PACKAGES = ("fabric_fl", "hlf", "chaincode/fl_chaincode", "device/fl_device")
+_DIGITS = 16  # hex digits of the source's digest in an image's tag
 
 
 def with_containers(
@@ -100,15 +102,28 @@ def _store_container(program: Program, store: ServedStore, home: Home) -> Contai
     layout, version = Layout.relative(), importlib.metadata.version("fabric-fl")
     command = list(program.command[program.command.index("store") :])
     command[command.index("--profile") + 1] = str(store_profile(layout, store))
+    dockerfile = _dockerfile("fabric_fl", "deploy/Dockerfile")
+    # In a checkout, the source changes although the version does not.
+    tag = version if dockerfile is None else f"{version}-{_source_digest(dockerfile)[:_DIGITS]}"
     return Container(
-        image=f"fabric-fl-store:{version}",
+        image=f"fabric-fl-store:{tag}",
         command=tuple(command),
         reads=(f"{store.organisation.name}/msp", str(layout.node(store.name))),
         writes=(str(blobs_folder(home, store)),),
         alive=_port_check_command(program, "/opt/fabric-fl/bin/python"),
-        build=_dockerfile("fabric_fl", "deploy/Dockerfile"),
+        build=dockerfile,
         recipe=Recipe("deploy/Dockerfile", {"EXTRAS": ""}, substitute=f"fabric-fl:{version}"),
     )
+
+
+def _source_digest(dockerfile: Path) -> str:
+    """Return the SHA-256 of the store's Dockerfile, and of the code and the list of libraries in its checkout."""
+    checkout, digest = dockerfile.parents[1], hashlib.sha256()
+    code = [file for package in _STORE_PACKAGES for file in sorted((checkout / package).rglob("*.py"))]
+    for file in (dockerfile, checkout / "uv.lock", *code):
+        content = file.read_bytes()
+        digest.update(f"{file.relative_to(checkout)} {len(content)}\n".encode() + content)
+    return digest.hexdigest()
 
 
 def _port_check_command(program: Program, python: str) -> tuple[str, ...]:

@@ -57,6 +57,14 @@ def test_a_process_that_has_run_for_15_seconds_or_was_stopped_no_longer_counts(h
     assert crashing(home, peer(uptime_s=15)) == crashing(home, peer("STOPPED", 0)) == []
 
 
+def test_a_container_keeps_crashing_if_docker_has_just_restarted_it_for_the_third_time(home):
+    def container(restarts, uptime_s):
+        return [ProcessStatus("peer", "RUNNING", 7, uptime_s, "", restarts)]
+
+    assert crashing(home, container(3, 14)) == ["peer"]
+    assert crashing(home, container(2, 14)) == crashing(home, container(3, 15)) == []
+
+
 def test_a_process_that_cannot_start_counts_without_any_log(home):
     (finding,) = crash_findings(home, [*peer("BACKOFF", 0), ProcessStatus("ca", "STARTING", 8, 0, "")])
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import shlex
 import stat
 import subprocess
 import sys
@@ -14,8 +15,9 @@ import yaml
 from docker_programs import put_on_path
 
 from fabric_fl import __version__, network
-from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, Plan, Versions
+from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, NotReadyError, Plan, Versions
 from fabric_fl.network.directory import Home
+from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.docker.compose import Compose
 from fabric_fl.network.docker.composefile import project, render
 from fabric_fl.network.doctor import examine
@@ -159,7 +161,16 @@ def test_a_dollar_sign_is_no_variable_to_compose(home, programs):
 
     (service,) = services(home, [odd]).values()
 
-    assert service["environment"] == {"FABRIC_LOGGING_FORMAT": "%{message} $$HOME"}
+    assert service["environment"]["FABRIC_LOGGING_FORMAT"] == "%{message} $$HOME"
+
+
+def test_a_container_has_only_the_proxy_that_up_has_chosen(home, programs):
+    chosen = {"HTTPS_PROXY": "http://proxy.example:3128", "NO_PROXY": "localhost:7051"}
+
+    (service,) = services(home, [replace(programs[0], environment=chosen)]).values()
+
+    others = ("https_proxy", "no_proxy", "HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy", "FTP_PROXY", "ftp_proxy")
+    assert service["environment"] == chosen | dict.fromkeys(others, "")
 
 
 def test_images_are_looked_for_then_pulled_or_built_once(home, programs, docker):
@@ -170,7 +181,7 @@ def test_images_are_looked_for_then_pulled_or_built_once(home, programs, docker)
     calls = docker.calls()
     runner.prepare(programs, told.append)
 
-    assert calls[:2] == [["info", "--format", "{{.ServerVersion}}"], ["compose", "version", "--short"]]
+    assert [call[0] for call in calls[:2]] == ["info", "compose"]
     wanted = ["hyperledger/fabric-ca:1.5.15", "hyperledger/fabric-orderer:2.5.12", "hyperledger/fabric-peer:2.5.12"]
     looked = [["image", "inspect", image] for image in wanted]
     pulled = [["pull", "--quiet", image] for image in wanted]
@@ -212,12 +223,12 @@ def test_the_store_gets_no_secret_but_its_own_key_and_the_clients(home, store):
 def test_the_stores_image_has_no_extras_but_the_large_one_also_serves(home, store, docker):
     with pytest.raises(DockerError) as refused:
         Compose(home).prepare(from_a_wheel([store]), print)
-    assert f"--build-arg=EXTRAS= --tag fabric-fl-store:{__version__} ." in refused.value.remedy
+    assert f"--build-arg=EXTRAS= --tag {store.container.image} ." in refused.value.remedy
     (docker.place / "images").write_text(f"fabric-fl:{__version__}")
 
     Compose(home).prepare(from_a_wheel([store]), print)
 
-    assert docker.calls()[-1] == ["tag", f"fabric-fl:{__version__}", f"fabric-fl-store:{__version__}"]
+    assert docker.calls()[-1] == ["tag", f"fabric-fl:{__version__}", store.container.image]
 
 
 def test_the_service_runs_beside_the_containers_and_ends_with_them(home, programs, docker):
@@ -314,7 +325,7 @@ def test_logs_use_docker_compose_and_reject_an_unknown_name(home, programs, dock
 def clients(folder):
     folder.mkdir()
     for name in CLIENT_PROGRAMS:
-        (folder / name).write_text("#!/bin/sh\n")
+        (folder / name).write_text("#!/bin/sh\necho Version: v3.1.5\n")
         (folder / name).chmod(0o755)
     return {"FABRIC_BIN": str(folder), "PATH": os.environ["PATH"], "FABRIC_RUNTIME": "docker"}
 
@@ -339,6 +350,61 @@ def test_a_docker_without_compose_is_named(docker, tmp_path):
 
     with pytest.raises(DockerError, match="docker has no Compose"):
         choose_engine(None, clients(tmp_path / "fabric"))
+
+
+@pytest.mark.parametrize(("version", "verdict"), [("1.29.2", "is too old"), ("2.39.1", "is not its plugin")])
+def test_a_separate_docker_compose_is_named_with_its_version(docker, tmp_path, version, verdict):
+    docker.mark("plain")
+    (program := docker.place / "bin" / "docker-compose").write_text(f"#!/bin/sh\necho {version}\n")
+    program.chmod(0o755)
+
+    with pytest.raises(DockerError, match=f"and docker-compose {version} {verdict}") as refused:
+        choose_engine(None, clients(tmp_path / "fabric"))
+    assert "Install Compose 2 or newer" in refused.value.remedy
+
+
+@pytest.mark.parametrize(
+    ("question", "answer", "problem"),
+    [
+        ("version", "1.40 19.03.15", "Docker Engine 19.03.15 is too old"),
+        ("system", "Ubuntu 24.04 [name=seccomp,profile=builtin name=rootless name=cgroupns]", "is rootless"),
+        ("system", "Ubuntu 24.04 [name=apparmor name=userns]", "remaps user IDs"),
+    ],
+)
+def test_up_and_doctor_reject_an_unsupported_engine_but_down_uses_it(home, docker, tmp_path, question, answer, problem):
+    (docker.place / question).write_text(answer)
+    asked = Plan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
+    save(home, asked, resolve_ports(home, asked))
+    home.compose_file.touch()
+
+    with pytest.raises(DockerError, match=problem):
+        choose_engine(None, clients(tmp_path / "fabric"))
+    assert problem in list(examine(home.root))[-1].findings[0].problem
+    assert network.down(home.root) is False
+
+
+def test_on_docker_desktop_up_and_doctor_name_host_networking(home, docker, tmp_path, monkeypatch):
+    (docker.place / "system").write_text("Docker Desktop [name=seccomp,profile=unconfined name=cgroupns]")
+    for name, value in clients(tmp_path / "fabric").items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr("fabric_fl.network.fabric.engine._SECONDS", 0)
+    told = []
+
+    with pytest.raises(NotReadyError, match="does not answer") as refused:
+        network.up(Consortium.default(1).on_free_ports(), home=home.root, tell=told.append)
+
+    (warning,) = next(check for check in examine(home.root) if check.name == "Docker").warnings
+    assert all("host networking" in text for text in (told[0], refused.value.remedy, warning.remedy))
+
+
+def test_a_failed_build_shows_its_cause_and_does_not_say_to_start_docker(tmp_path):
+    lines = ["Step 5/9", "\x1b[91mCERTIFICATE_VERIFY_FAILED\x1b[0m", "The command returned a non-zero code: 1"]
+    (program := tmp_path / "docker").write_text(f"#!/bin/sh\nprintf '%s\\n' {shlex.join(lines)}; exit 1\n")
+    program.chmod(0o755)
+
+    with pytest.raises(DockerError, match="\n  CERTIFICATE_VERIFY_FAILED\n  The command") as refused:
+        Docker(program).run("build", ".")
+    assert "Start Docker" not in refused.value.remedy
 
 
 def test_missing_docker_is_reported(tmp_path):
@@ -366,8 +432,6 @@ def test_a_docker_that_hangs_is_given_up_in_time(tmp_path, monkeypatch):
     program.write_text("#!/bin/sh\nexec sleep 60\n")
     program.chmod(0o755)
     monkeypatch.setattr("fabric_fl.network.docker.client._ANSWER_SECONDS", 0.2)
-
-    from fabric_fl.network.docker.client import Docker
 
     with pytest.raises(DockerError, match="docker info did not end within 0 s"):
         Docker(program).run("info", seconds=0.2)

@@ -134,8 +134,10 @@ def in_docker(service: dict) -> dict[str, object]:
         return mounts[target] / inside.relative_to(target)
 
     logging = said.pop("logging")["options"]
+    # These stand for the proxies that a native node does not inherit either.
+    variables = {name: value for name, value in said.pop("environment").items() if value or "proxy" not in name.lower()}
     return {
-        **settings(Path(program).name, arguments, said.pop("environment"), outside),
+        **settings(Path(program).name, arguments, variables, outside),
         "started again when it ends": said.pop("restart") == "unless-stopped",
         "stop signal": said.pop("stop_signal"),
         "seconds to stop": int(said.pop("stop_grace_period").removesuffix("s")),

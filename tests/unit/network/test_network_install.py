@@ -110,16 +110,20 @@ def test_installed_programs_are_found_without_any_variable(mirror):
     assert [(folder / name).stat().st_mode & 0o7777 for name in ("bin/peer", "config/core.yaml")] == [0o755, 0o644]
 
 
-@pytest.mark.parametrize("engine", ["", "devnet", "fabric"])
-def test_make_installs_only_if_fabric_is_asked_for(tmp_path, engine):
+@pytest.mark.parametrize(
+    ("engine", "runtime", "installs"),
+    [("", "", False), ("devnet", "docker", False), ("fabric", "", True), ("", "docker", True)],
+)
+def test_make_installs_only_if_fabric_is_asked_for(tmp_path, engine, runtime, installs):
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "fabric-fl").write_text('#!/bin/sh\necho "$@"\n')
     (tmp_path / "bin" / "fabric-fl").chmod(0o755)
     make = ["make", "--silent", "network-up", f"VENV={tmp_path}", "STAMP=", f"ENGINE={engine}"]
+    make.append(f"FABRIC_RUNTIME={runtime}")
 
     done = subprocess.run(make, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=True)
 
-    assert done.stdout.splitlines() == ["network install --if-missing"] * (engine == "fabric") + ["network up"]
+    assert done.stdout.splitlines() == ["network install --if-missing"] * installs + ["network up"]
 
 
 def test_if_missing_downloads_once(mirror):

@@ -6,6 +6,7 @@ Each run records the digest of the contract that it tested. When the contract ch
 are of an earlier one: `python tests/compatibility.py --readme` writes that.
 
 With --deployment, it runs the units and the images instead, and records that in the same file: `make test-deployment`.
+With --docker, it does so with the tests on a real Docker engine: `make test-docker`.
 """
 
 from __future__ import annotations
@@ -20,13 +21,15 @@ import subprocess
 import sys
 import tempfile
 import xml.etree.ElementTree as ET
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent
 sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("support", "integration")]
 
-from fabric_programs import MISSING  # noqa: E402 -- after its directory is known
+from docker_engine import engine_versions, missing_for_docker  # noqa: E402 -- after its directory is known
+from fabric_programs import MISSING  # noqa: E402
 from hosts import missing_for_hosts, remove_abandoned  # noqa: E402
 from images import KEPT_VARIABLE, available_images  # noqa: E402
 
@@ -56,6 +59,8 @@ DEPLOYMENT = [
     *("-o", "pythonpath=tests/support tests/integration", "-o", "python_files=*_cases.py"),
     *("tests/integration/test_year_fabric.py", "tests/deployment", "@tests/side_by_side"),
 ]
+DOCKER_PARTS = ("network", "site", "samples", "image", "restart")
+"""The files of tests/containers. Each has its own record, so that it can be repeated alone."""
 
 
 def main() -> int:
@@ -71,6 +76,8 @@ def main() -> int:
         return 0
     if sys.argv[1:] == ["--deployment"]:
         return deployment()
+    if sys.argv[1:2] == ["--docker"]:
+        return docker(sys.argv[2:] or DOCKER_PARTS)
     if MISSING:
         print(
             f"make test-fabric: {', '.join(MISSING)} not found on PATH or in FABRIC_BIN, and this is about them.",
@@ -98,7 +105,25 @@ def deployment() -> int:
     with available_images() as images, tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
         images.sdk()  # All files of tests need it, and they run side by side.
         checks = suite("deployment", {KEPT_VARIABLE: str(images.folder)}, DEPLOYMENT, Path(folder) / "report.xml")
-    return write({"deployment": described(before, checks)}, checks)
+    return write({"deployment": described(before, checks, versions())}, checks)
+
+
+def docker(parts: Sequence[str]) -> int:
+    """Run files of tests on a real Docker engine, record each, and return the process's exit code."""
+    if unknown := [part for part in parts if part not in DOCKER_PARTS]:
+        print(f"no part is named {', '.join(unknown)}; there are {', '.join(DOCKER_PARTS)}", file=sys.stderr)
+        return 2
+    if missing := missing_for_docker(parts):
+        print(f"make test-docker needs {'; '.join(missing)}.", file=sys.stderr)
+        return 2
+    status = 0
+    for part in parts:
+        before = tree()
+        with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
+            checks = suite(part, {}, [f"tests/containers/{part}_cases.py"], Path(folder) / "report.xml")
+        run = {"contract": rules_digest()} | described(before, checks, engine_versions())
+        status |= write({"docker": json.loads(RECORD.read_text()).get("docker", {}) | {part: run}}, checks)
+    return status
 
 
 def write(changes: dict[str, Any], checks: list[dict]) -> int:
@@ -130,17 +155,17 @@ def made(asked: list[str]) -> dict[str, Any]:
             checks.append({"suite": DEMO, "check": "the same digests on both engines", "outcome": outcome(equal)})
     compared = {"numpy task": digests(checks), DEMO: demos}
     kept = {"contract": contract, "digests": {name: digests for name, digests in compared.items() if digests}}
-    return kept | described(before, checks)
+    return kept | described(before, checks, versions())
 
 
-def described(before: tuple[str, str], checks: list[dict]) -> dict[str, Any]:
-    """Return the record of a run's checks, given the `tree` at its start."""
+def described(before: tuple[str, str], checks: list[dict], tested: dict[str, str]) -> dict[str, Any]:
+    """Return the record of a run's checks, given the `tree` at its start and the versions that it has tested."""
     return {
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "commit": before[0],
         # also when somebody changed or committed something while this ran
         "uncommitted_changes": bool(before[1]) or tree() != before,
-        "versions": versions(),
+        "versions": tested,
         "machine": f"{platform.system()} {platform.machine()}, {os.cpu_count()} cores",
         "summary": summary(checks),
         "checks": checks,
@@ -203,11 +228,11 @@ def table(record: dict[str, Any]) -> str:
     rows.append(
         "| Downloading Fabric | from a mirror; not from the official host | Linux and macOS, x86-64 and ARM64 |"
     )
+    if parts := record.get("docker"):
+        rows.append(f"| Docker | {tested_in_docker(parts)} | Engine 20.10 and newer, with Compose 2 and newer |")
     if run := record.get("deployment"):
-        failed = sum(check["outcome"] != "passed" for check in run["checks"])
-        tested = "a real systemd, and the images' contents; no Docker engine or kubelet"
-        verdict = f". **{failed} of {len(run['checks'])} checks did not pass**" if failed else ""
-        rows.append(f"| Deployment | {tested}{verdict} | systemd, Docker Compose and Kubernetes |")
+        tested = "a real systemd, and the chart's pod in the image's contents; no kubelet"
+        rows.append(f"| Deployment | {tested}{shortfall(run['checks'])} | systemd and Kubernetes |")
     failures = [line for run in runs for line in said(run)]
     return "\n".join(
         [
@@ -221,6 +246,24 @@ def table(record: dict[str, Any]) -> str:
             "",
         ]
     )
+
+
+def tested_in_docker(parts: dict[str, Any]) -> str:
+    """Return what the README's table says of the engines and images in the records of `make test-docker`."""
+    text = "Engine {Docker Engine}, with images of Fabric {Hyperledger Fabric} that were {Fabric's images}"
+    tested = "; ".join(dict.fromkeys(text.format_map(run["versions"]) for run in parts.values()))
+    checks = [check for run in parts.values() for check in run["checks"]]
+    lacking = ", ".join(part for part in DOCKER_PARTS if part not in parts)
+    untested = "[no Docker Desktop or ARM64](docs/docker.md#what-was-tested)"
+    return f"{tested}; {untested}{shortfall(checks)}" + f". Without a record: {lacking}" * bool(lacking)
+
+
+def shortfall(checks: list[dict]) -> str:
+    """Return what a row of the README's table adds about checks that failed or were skipped."""
+    outcomes = [check["outcome"] for check in checks]
+    if "failed" in outcomes:
+        return f". **{len(outcomes) - outcomes.count('passed')} of {len(outcomes)} checks did not pass**"
+    return f". The run skipped {count} of its {len(outcomes)} checks" if (count := outcomes.count("skipped")) else ""
 
 
 def which_contract(runs: list[dict[str, Any]], present: str) -> str:

@@ -142,14 +142,6 @@ class Images:
         """Return the image of deploy/Dockerfile without TensorFlow. Its installation of fabric-fl also serves hosts."""
         return self.build(SDK, ROOT / "deploy" / "Dockerfile", ROOT, {"EXTRAS": "--extra s3 --extra ca"})
 
-    def with_programs(self, tag: str, programs: Iterable[Path]) -> None:
-        """Add an image that has only these programs, as the stand-in for one of Fabric's."""
-        image, files = self.debian(), self._new_layer(tag, "last")
-        (files / "usr/local/bin").mkdir(parents=True)
-        for program in programs:
-            shutil.copy(program, files / "usr/local/bin")
-        self._save(tag, Image([str(files), *image.layers]))
-
     def build(self, tag: str, dockerfile: Path, context: Path, arguments: Mapping[str, str] | None = None) -> Image:
         """Return an image, after building it if it is missing. Only the instructions that we use are known."""
         if tag in self:

@@ -9,6 +9,8 @@ from pathlib import Path
 
 import compatibility
 import pytest
+from docker_engine import IMAGES
+from docker_programs import put_on_path
 
 SCRIPT = Path(compatibility.__file__)
 
@@ -57,10 +59,25 @@ def test_only_what_an_ended_test_has_left_is_removed(tmp_path, monkeypatch):
         assert all((path / "inner").exists() for path in parent.iterdir())
 
 
-def test_the_table_says_if_a_check_of_the_deployment_has_not_passed():
-    checks = [{"outcome": "passed"}, {"outcome": "skipped"}]
+def test_the_tests_on_docker_name_all_that_is_missing_in_one_line(tmp_path, monkeypatch, capsys):
+    engine = put_on_path(tmp_path, monkeypatch)
+    (engine.place / "images").write_text(" ".join(set(IMAGES) - {"busybox", "hyperledger/fabric-ca:latest"}))
+    monkeypatch.setattr("os.getuid", lambda: 0)
 
-    assert "**1 of 2 checks did not pass**" in compatibility.table({"runs": {}, "deployment": {"checks": checks}})
+    assert compatibility.docker(compatibility.DOCKER_PARTS) == 2
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert line.startswith("make test-docker needs a user who is not root; ")
+    assert line.endswith("; Docker's buildx plugin; the image hyperledger/fabric-ca:latest; the image busybox.")
+
+
+@pytest.mark.parametrize(
+    ("other", "said"), [("failed", "**1 of 2 checks did not pass**"), ("skipped", "skipped 1 of its 2 checks")]
+)
+def test_the_table_says_if_a_check_of_the_deployment_has_not_passed(other, said):
+    checks = [{"outcome": "passed"}, {"outcome": other}]
+
+    assert said in compatibility.table({"runs": {}, "deployment": {"checks": checks}})
 
 
 @pytest.mark.parametrize(

@@ -21,6 +21,7 @@ from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.docker.compose import Compose
 from fabric_fl.network.docker.composefile import project, render
 from fabric_fl.network.doctor import examine
+from fabric_fl.network.doctor.run_checks import check_processes
 from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
@@ -42,9 +43,7 @@ def home(tmp_path):
 
 @pytest.fixture
 def docker(tmp_path, monkeypatch):
-    stand_in = put_on_path(tmp_path / "docker", monkeypatch)
-    stand_in.mark("still")
-    return stand_in
+    return put_on_path(tmp_path / "docker", monkeypatch)
 
 
 @pytest.fixture
@@ -293,7 +292,8 @@ def test_container_states_are_shown_like_native_process_states(home, programs, d
     runner.run(programs)
     path = docker.place / "containers.json"
     state = json.loads(path.read_text())
-    state["orderer1"] |= {"status": "restarting", "pid": 2**22 + 1}
+    state["orderer1"]["State"] |= {"Status": "restarting", "Pid": 0}
+    state["ca-org1"]["State"]["Health"]["Status"] = "unhealthy"
     path.write_text(json.dumps(state))
     (docker.place / "orderer1.log").write_text("starting\npanic: no such directory\n")
 
@@ -304,6 +304,10 @@ def test_container_states_are_shown_like_native_process_states(home, programs, d
     assert shown["peer0-org2"].uptime_s < 60
     assert shown["orderer1"].state == "BACKOFF"
     assert runner.startup_error() == "orderer1 ended as soon as it was started: panic: no such directory"
+    assert [finding.problem for finding in check_processes(home, runner)] == [
+        "orderer1 keeps crashing: panic: no such directory",
+        "ca-org1 runs, but fails its health check",
+    ]
 
 
 def test_logs_use_docker_compose_and_reject_an_unknown_name(home, programs, docker):

@@ -141,7 +141,9 @@ def test_an_existing_channel_runs_with_fabrics_builder_the_contracts_image_and_s
         shells[1].run(f"PEERS=({' '.join(map(peers.format_map, variables.values()))})\n{commit}")
         for shell in shells.values():
             shell.run(register)
-        shells[1].run(f"({create}) > created.log 2>&1 & creating=$!")
+        draft, create = create.splitlines()
+        shells[1].run(f"{draft}; echo 'rounds: 2' >> task.yaml")  # The test network's blocks are slow.
+        shells[1].run(f"{create} > created.log 2>&1 & creating=$!")
         for shell in shells.values():
             shell.start(take_part)
         for shell in shells.values():

@@ -45,6 +45,8 @@ def checkout(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Checkout]:
     top = tmp_path_factory.mktemp("samples")
     samples = top / "fabric-samples"
     shutil.copytree(SAMPLES / "test-network", samples / "test-network")
+    with (samples / "test-network" / "network.config").open("a") as settings:
+        settings.write("\nCLI_DELAY=12\n")  # network.sh asks the new orderer only once, by default after three seconds.
     (samples / "config").symlink_to(find_program("peer", os.environ).parents[1] / "config")
     (samples / "bin").mkdir()
     for name in PROGRAMS:

@@ -7,6 +7,7 @@ import os
 import re
 import secrets
 import shutil
+import signal
 import subprocess
 import sys
 from collections.abc import Collection, Iterator
@@ -129,12 +130,15 @@ class Checkout:
 
     def run(self, script: str, folder: Path | None = None, *, status: int | None = 0, **variables: str) -> Printed:
         """Run commands in bash, in the checkout or another folder, and require an exit status unless that is None."""
-        command, environment = ["bash", "-euc", script], self.variables | variables
-        done = subprocess.run(
-            command, cwd=folder or self.folder, env=environment, input="", capture_output=True, text=True, check=False
-        )
-        printed = Printed(done.stdout, done.stderr)
-        assert status in (None, done.returncode), f"{script}\nended with {done.returncode}:\n{printed}"
+        streams = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
+        place = {"cwd": folder or self.folder, "env": self.variables | variables, "start_new_session": True}
+        with subprocess.Popen(["bash", "-euc", script], **streams, **place) as bash:
+            try:
+                printed = Printed(*bash.communicate())
+            except BaseException:  # An `up` that went on would start containers after the test has removed them.
+                os.killpg(bash.pid, signal.SIGKILL)
+                raise
+        assert status in (None, bash.returncode), f"{script}\nended with {bash.returncode}:\n{printed}"
         return printed
 
 

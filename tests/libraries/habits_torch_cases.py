@@ -12,6 +12,7 @@ from torch_network import LOSS, task_of
 
 import fabric_fl as fl
 from fabric_fl.learning import TorchTrainer
+from fabric_fl.learning.own_code.torch_weights import TorchWeights
 from fabric_fl.learning.torch.model import describe_torch_model
 from fabric_fl.testing import check_private_loop
 
@@ -137,6 +138,18 @@ def test_class_weights_stay_in_each_organisation_unless_the_creator_sends_them(t
     assert "loss.pos_weight" not in local.names
     assert "27.5" not in local.record.model.architecture
     assert not caplog.text
+
+
+def test_a_script_whose_task_has_sent_class_weights_since_an_earlier_release_runs_again(tmp_path, monkeypatch):
+    with network_in_memory(tmp_path, []) as network:
+        me = network[NAMES[0]]
+        with monkeypatch.context() as earlier:
+            earlier.setattr(TorchWeights, "class_weights", lambda _: [])
+            old = me.create_task("old", fl.weights_of(Weighted()))
+        new = me.create_task("new", fl.weights_of(Weighted()))
+
+        assert new.model.size < old.model.size
+        assert [me.create_task(task.id, fl.weights_of(Weighted())) for task in (old, new)] == [old, new]
 
 
 def test_with_noise_the_error_says_how_to_share_constant_class_weights(tmp_path):

@@ -5,7 +5,7 @@ A description is never code: it has no pickle, and nothing to import.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -35,6 +35,7 @@ class ModelDescription:
         architecture: The architecture, in that kind's JSON format.
         task: Fields of the task that follow from the model, such as how many rounds it takes.
         noise_obstacle: Why the model cannot be trained with differential privacy; "" if no reason is known.
+        earlier: Returns the description that 0.5.0 made of the same model, if that differs, for a task that exists.
     """
 
     kind: str
@@ -43,6 +44,7 @@ class ModelDescription:
     initial: ModelBlob
     task: Mapping[str, Any] = field(default_factory=dict)
     noise_obstacle: str = ""
+    earlier: Callable[[], ModelDescription] | None = field(default=None, compare=False, repr=False)
 
     def to_spec(self, blob: HasDigest) -> dict[str, Any]:
         """Return the `model` field of a task specification, with the digest and size of the initial weights' blob."""

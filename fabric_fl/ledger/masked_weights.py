@@ -62,7 +62,7 @@ class MaskedTasks:
         self._same_populations = same_populations
         self.tasks = tuple(masked_tasks(ledger) if tasks is None else tasks)
         self.same = same_data(ledger)
-        joined = ledger.records(Masking)
+        joined = tuple(ledger.records(Masking))
         self.weights: Weights = {(record.task, record.participant): record.num_examples for record in joined}
         self.tables = TableVersions.of(joined)
         self._models: dict[str, frozenset[str]] = {}  # digests by task

@@ -52,7 +52,8 @@ class FreeingStatement:
             raise BlobStoreError(
                 f"your store did not take the statement that you free {head.task}, so nothing of it was deleted",
                 code="FL-STORE-STATEMENT",
-                remedy="Check that the store is online, has room for a small file, and lets you write. Then try again.",
+                remedy="Check that the store is online and lets you write. If its disk is full, first delete another "
+                "file there, such as an old log: 100 kB are enough. Then try again.",
             )
 
 

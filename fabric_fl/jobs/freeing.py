@@ -4,7 +4,7 @@ Freeing deletes a task's updates, its intermediate models, the journals of its r
 and the journals name the blobs, and each step can be repeated, so a second run completes one that was killed:
 
 1. The organisation states in its store that it frees the task, so that no audit takes the files for lost.
-2. It deletes the blobs.
+2. It deletes the updates, and then the models from which no task has started meanwhile.
 3. It deletes the journals, which alone name an update that was stored but never revealed.
 4. It records which models it still keeps, so that another task with the same blobs can free the rest.
 """
@@ -84,14 +84,16 @@ class _Plan:
 
     Attributes:
         kept: Digests of the task's models and states that stay.
-        blobs: Digests to delete.
+        updates: Digests of the updates to delete.
+        models: Digests of the models and states to delete.
         folders: Folders to delete in the private folder.
     """
 
     files: TaskFiles
     statement: FreeingStatement
     kept: set[str]
-    blobs: list[str]
+    updates: list[str]
+    models: set[str]
     folders: list[Path]
 
 
@@ -138,10 +140,15 @@ class EndedTasks:
         head = self._heads[task]
         if plan.files.size:
             plan.statement.publish(self._store, self._msp_id, head)
-        for digest in plan.blobs:
+        for digest in plan.updates:
+            self._store.delete(digest)
+        if plan.models:
+            self._read_tasks()  # Measuring and deleting can take minutes, in which a task may have been created.
+        for digest in sorted(plan.models - {other.model.initial for other in self._tasks.values()}):
             self._store.delete(digest)
         if plan.folders:
-            HoldoutMemory(self._private).begin()  # It infers from the journals how an earlier release held records out.
+            with writing(self._private):  # Only the journals may show how an earlier release held records out.
+                HoldoutMemory(self._private).store_rule()
         for folder in plan.folders:
             with writing(folder):
                 shutil.rmtree(folder)
@@ -187,12 +194,12 @@ class EndedTasks:
         models = list(self._ledger.records(Model, {"task": task.id}))
         statement = FreeingStatement(self._best_models(task, head))
         staying = [model for model in models if statement.keeps(head, model.j)]
-        kept, journal = _digests_of(staying), self._journal(task.id)
-        sizes = self._sizes(_digests_of(models) | set(self._update_digests(head, models, journal)))
-        blobs: list[str] = []
+        kept, of_models, journal = _digests_of(staying), _digests_of(models), self._journal(task.id)
+        sizes = self._sizes(of_models | set(self._update_digests(head, models, journal)))
+        blobs: set[str] = set()
         folders: list[Path] = []
         if not (obstacle := self._obstacle(head)) and (spare := sizes.keys() - kept):
-            blobs = sorted(spare - self._needed_by_others(task))
+            blobs = spare - self._needed_by_others(task)
         if journal is not None and not obstacle:
             # If all jobs stopped just after a commit, a journal has the only copy of that model.
             unpublished = journal.computed(model.round for model in staying)
@@ -206,7 +213,7 @@ class EndedTasks:
             kept=None if statement.best is None else tuple(model.j for model in staying),
             obstacle=obstacle,
         )
-        return _Plan(files, statement, kept, blobs, folders)
+        return _Plan(files, statement, kept, sorted(blobs - of_models), blobs & of_models, folders)
 
     def _journal(self, task: str) -> Journal | None:
         return Journal(self._private, task) if (self._private / task).is_dir() else None

@@ -46,9 +46,11 @@ def create_task(
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
     # The model is stored first, so that it is available as soon as the task can be read.
-    store.put(draft.initial)
+    initial = store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
+    if not store.has(initial.digest):  # It was also a model of an ended task, which has just been freed.
+        store.put(draft.initial)
     notices = (*task_notices(created), *_revoked_data_notices(ledger, created.id))
     names = {member.msp_id: member.name for member in ledger.participants()} if notices else {}
     for notice in notices:

@@ -62,8 +62,12 @@ class HoldoutMemory:
         Call this before the first task writes there, or `may_divide` takes that task's files for an earlier release's.
         """
         with suppress(OSError):  # The job reports a folder that cannot be written.
-            if not self._rule.exists():
-                self._write_private_file(self._rule, b"divided" if self.may_divide() else b"together")
+            self.store_rule()
+
+    def store_rule(self) -> None:
+        """Do what `begin` does, but raise OSError if the folder cannot be written."""
+        if not self._rule.exists():
+            self._write_private_file(self._rule, b"divided" if self.may_divide() else b"together")
 
     def with_earlier(self, share: float, repetitions: Hashes, held: npt.NDArray[np.bool_]) -> npt.NDArray[np.bool_]:
         """Return the mask `held` of held-out duplicate records, extended by those that earlier splits held out.

@@ -1,6 +1,7 @@
 """`fabric-fl store free`, the service's timer, and what `audit` and `doctor` say about ended tasks' files."""
 
 import copy
+import errno
 import hashlib
 import itertools
 import json
@@ -28,6 +29,8 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.newer_tasks import read_listed
 from fabric_fl.network.doctor.ended_tasks import largest_tasks
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.hashes import update_commitment
 from hlf import gateway
 from hlf.profile import ParticipantFile
@@ -199,6 +202,46 @@ def test_a_model_stays_from_which_another_task_starts_also_after_that_is_freed(c
     free(call, "next")
     free(call)
     assert blobs(site) == staying(ledger) | {ledger.model(TASK, number).digest}
+
+
+def test_a_model_stays_from_which_a_task_starts_while_its_own_is_being_freed(call, site, ledger, monkeypatch):
+    number, delete = spare_number(ledger), BlobStore.delete
+
+    def create_and_delete(store, digest):
+        if ledger.find_task("next") is None:
+            create_from(ledger, number)
+        return delete(store, digest)
+
+    monkeypatch.setattr(BlobStore, "delete", create_and_delete)
+    free(call)
+    assert blobs(site) == staying(ledger) | {ledger.model(TASK, number).digest}
+
+
+def test_an_initial_model_that_is_freed_before_its_task_is_on_the_ledger_is_stored_again(
+    call, site, ledger, monkeypatch
+):
+    digest, create = ledger.model(TASK, spare_number(ledger)).digest, FLLedger.create_task
+    spec = specification(**FIELDS, id="next") | {"model": ledger.task(TASK).model.to_json() | {"initial": digest}}
+
+    def free_and_create(*arguments):
+        free(call)
+        assert digest not in blobs(site)
+        return create(*arguments)
+
+    monkeypatch.setattr(FLLedger, "create_task", free_and_create)
+    create_task(ledger, BlobStore(site / "blobs"), "Org1MSP", TaskDraft(spec, (site / "blobs" / digest).read_bytes()))
+    assert digest in blobs(site)
+
+
+def test_journals_stay_until_the_rule_for_held_out_records_is_stored(call, site, monkeypatch):
+    def fail(*_, **__):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    (site / "private" / ".equal-records").unlink()  # as in the folder of an earlier release
+    before = files(site / "private" / TASK)
+    monkeypatch.setattr("fabric_fl.learning.datasets.holdout.write_atomically", fail)
+    assert "FL-JOURNAL" in call("store", "free", TASK, "--yes").stderr
+    assert files(site / "private" / TASK) == before
 
 
 def test_updates_of_an_aborted_round_go_but_not_a_foreign_blob_that_a_trainer_named(call, site, chain, ledger):

@@ -27,8 +27,8 @@ SUM = "manifest.sha256"
 BLOCKS = "blocks.bin"
 _MAX_MANIFEST_BYTES = 1 << 25
 """Maximum size of a manifest in bytes. Parsed JSON takes up to twenty times as much memory."""
-MAX_BLOBS = 180_000
-"""The number of blobs that a manifest can always list, with at most 180 bytes each, beside its other contents."""
+_BYTES_OF_LISTED, _BYTES_OF_MISSING = 167, 67
+"""The fewest bytes that a manifest needs for a blob in the archive, and for the digest of a missing one."""
 MAX_BYTES_IN_MEMORY = 1 << 27
 """Maximum size in bytes of a file or block that is read into memory. gRPC delivers no block of more than 100 MiB."""
 _STREAMED = ("blobs/", BLOCKS)
@@ -89,6 +89,11 @@ class Archive:
     def names(self, folder: str) -> list[str]:
         """Return the full names of the archive's files under `folder`, in the archive's order."""
         return [name for name in self.members if name.startswith(f"{folder}/")]
+
+
+def can_list(present: int, missing: int) -> bool:
+    """Return False if no manifest has room for this many blobs in the archive, and this many missing ones."""
+    return present * _BYTES_OF_LISTED + missing * _BYTES_OF_MISSING <= _MAX_MANIFEST_BYTES
 
 
 def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path]) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from fabric_fl.aggregation import BlobError, BlobFile
-from fabric_fl.audit.archive import MAX_BLOBS
+from fabric_fl.audit.archive import can_list
 from fabric_fl.audit.freed import FreedFiles, summed_reveals
 from fabric_fl.audit.progress import Notify, reported
 from fabric_fl.blobs import BlobReader, BlobUnavailableError
@@ -55,11 +55,11 @@ def collect(
     """
     rounds = ledger.rounds(task.id)
     own, withheld = validated_rounds(rounds, organisation), []
-    _require_listable(task, rounds, own)
+    head = ledger.head(task.id)
+    _require_listable(ledger, task, own, head.j - task.horizon_rounds)
     models = CommittedModels(ledger, reader, task, patience=0)
     collected = _BlobCollector(reader, models)
     collected.model(0, task.model.initial)
-    head = ledger.head(task.id)
     statements, freed, lacks_base = FreedFiles(reader, models, head), {}, False
     for round_ in reported(rounds, len(rounds), "collected the blobs of {} rounds", notify):
         if round_.status != COMMITTED:
@@ -78,13 +78,14 @@ def collect(
     return Blobs(dict(sorted(collected.files.items())), tuple(sorted(collected.missing)), tuple(withheld), freed)
 
 
-def _require_listable(task: Task, rounds: Iterable[Round], own: set[int]) -> None:
-    """Raise unless a manifest can list each committed round's model, its state and, if it is in `own`, its updates."""
-    committed = (round_ for round_ in rounds if round_.status == COMMITTED)
-    count = 1 + sum(2 + (len(round_.selected) if round_.number in own else 0) for round_ in committed)
-    if count > MAX_BLOBS:
+def _require_listable(ledger: FLLedger, task: Task, own: set[int], last_expired: int) -> None:
+    """Raise if no manifest can list the updates of the rounds in `own`, even if those past the horizon are gone."""
+    models = [model for model in ledger.records(Model, {"task": task.id}) if model.round in own]
+    count = sum(len(model.included) for model in models)
+    expired = sum(len(model.included) for model in models if model.j <= last_expired)
+    if not can_list(count - expired, expired):
         raise FabricFLError(
-            f"{task.id} has up to {count:,} updates, models and states, and an export can list {MAX_BLOBS:,}",
+            f"{task.id} has {count:,} updates, which are more than an export can list",
             code="FL-AUDIT-EXPORT-SIZE",
             remedy=f"Export it with --no-blobs, and recompute its rounds with `fabric-fl audit {task.id}`.",
         )

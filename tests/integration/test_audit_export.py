@@ -139,14 +139,25 @@ def test_export_and_verification_report_their_progress(
 def test_too_many_blobs_are_rejected_before_any_is_fetched(
     tasks: Tasks, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("fabric_fl.audit.export_blobs.MAX_BLOBS", 4)
+    monkeypatch.setattr("fabric_fl.audit.archive._BYTES_OF_LISTED", archive._MAX_MANIFEST_BYTES // 3)
     monkeypatch.delattr(BlobReader, "fetch")
     with tasks.network.gateway("org2") as gateway:
         network = gateway.network(tasks.network.channel)
-        with pytest.raises(FabricFLError, match="task-1 has up to 9 updates, models and states"):  # 1 + 2 * (2 + 2)
+        with pytest.raises(FabricFLError, match="task-1 has 4 updates, which are more than an export can list"):
             export(network, "fl", "task-1", tmp_path / "a.tar", reader_of(tasks, "Org2MSP"))
         assert not (tmp_path / "a.tar").exists()
         export(network, "fl", "task-1", tmp_path / "a.tar")
+
+
+def test_updates_past_the_horizon_count_as_expired_for_the_limit(
+    tasks: Tasks, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tasks.create("long", rounds=3, k=2, min_updates=2, horizon_rounds=2)
+    tasks.finish("long")
+    monkeypatch.setattr("fabric_fl.audit.archive._BYTES_OF_LISTED", archive._MAX_MANIFEST_BYTES // 5)
+    with tasks.network.gateway("org2") as gateway:
+        network = gateway.network(tasks.network.channel)
+        assert export(network, "fl", "long", tmp_path / "a.tar", reader_of(tasks, "Org2MSP")).blobs == 7
 
 
 def test_verify_rebuilds_the_ledger_in_the_temporary_folder_and_reports_a_lack_of_space(

@@ -188,9 +188,12 @@ def test_a_file_of_more_than_8_gib_has_a_header_that_tar_reads(tmp_path: Path) -
     assert str(size) in listed.split()
 
 
-def test_a_manifest_has_room_for_the_most_blobs() -> None:
-    entry = canonical.encode({"name": "blobs/" + "a" * 64, "sha256": "a" * 64, "size": 10**13 - 1}) + b","
-    assert archive.MAX_BLOBS * len(entry) + 1_000_000 < archive._MAX_MANIFEST_BYTES
+def test_no_blobs_are_rejected_in_advance_for_which_a_manifest_has_room() -> None:
+    entry = {"name": "blobs/" + "a" * 64, "sha256": "a" * 64, "size": 1}
+    present, missing = (archive._MAX_MANIFEST_BYTES // len(canonical.encode(each) + b",") for each in (entry, "a" * 64))
+    assert archive.can_list(present, 0)
+    assert archive.can_list(0, missing)
+    assert not archive.can_list(present, 1000)
 
 
 @pytest.mark.parametrize("content", [b"\0", b"\0\0\0\3ab", b"\xff\xff\xff\xff"])

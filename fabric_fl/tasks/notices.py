@@ -30,6 +30,8 @@ _TRAINER_MEMORY = 3
 """A trainer's job needs at most this multiple of the model's size in memory, besides what training needs."""
 _SCORER_MEMORY = 4
 """The same for a job that also scores. The size is that in float32, also for a model in bfloat16."""
+_OTHER_MEMORY = 200 * 10**6
+"""The bytes that either job needs for caches and libraries, whatever the model's size."""
 
 
 def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
@@ -82,10 +84,11 @@ def large_model_notice(task: Task, *, in_form: bool = False) -> str:
     update, stored = update_bytes(size, task.bits), round_bytes(size, task.bits, task.k, task.server.step)
     kept = min(task.horizon_rounds, task.rounds)
     served, fetched = _updates_moved(task)
-    scoring = "" if task.scoring.rule == "none" else f", or {format_bytes(_SCORER_MEMORY * size)} if it also scores"
+    trainer, scorer = (format_bytes(times * size + _OTHER_MEMORY) for times in (_TRAINER_MEMORY, _SCORER_MEMORY))
+    scoring = "" if task.scoring.rule == "none" else f", or {'more' if task.masking else scorer} if it also scores"
     notice = (
-        f"The model of {task.id} has {format_bytes(size)} as float32. A trainer needs up to "
-        f"{format_bytes(_TRAINER_MEMORY * size)} of memory in addition to its model and its training{scoring}. "
+        f"The model of {task.id} has {format_bytes(size)} as float32. In addition to its model, its training and two "
+        f"copies of its largest array, a trainer needs up to {trainer} of memory{scoring}. "
         f"In each round, up to {format_bytes(served * update)} are fetched from a trainer's store, and a "
         f"validator downloads up to {format_bytes(fetched * update)} and stores {format_bytes(stored)}, which makes "
         f"{format_bytes(kept * stored)} within the horizon (`horizon_rounds` is {task.horizon_rounds})."

@@ -175,17 +175,18 @@ def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
 
     assert large_model_notice(small) == ""
     assert task_notices(large)[-1] == (
-        "The model of tune has 320 MB as float32. A trainer needs up to 960 MB of memory in addition to its model and "
-        "its training, or 1.28 GB if it also scores. In each round, up to 640 MB are fetched from a trainer's store, "
-        "and a validator downloads up to 640 MB and stores 1.92 GB, which makes 9.6 GB within the horizon "
-        "(`horizon_rounds` is 5). With `bits` set to 8, a round would wait for 162 MB on one line instead of 640 MB, "
-        "if lines are equally fast in both directions."
+        "The model of tune has 320 MB as float32. In addition to its model, its training and two copies of its largest "
+        "array, a trainer needs up to 1.16 GB of memory, or 1.48 GB if it also scores. In each round, up to 640 MB are "
+        "fetched from a trainer's store, and a validator downloads up to 640 MB and stores 1.92 GB, which makes 9.6 GB "
+        "within the horizon (`horizon_rounds` is 5). With `bits` set to 8, a round would wait for 162 MB on one line "
+        "instead of 640 MB, if lines are equally fast in both directions."
     )
     narrow = large_model_notice(replace(large, bits=8, validators=("Org9MSP",)))
     assert (
         "81.2 MB are fetched from a trainer's store, and a validator downloads up to 244 MB and stores 1.2 GB" in narrow
     )
     assert "`bits`" not in narrow
+    assert "or more if it also scores" in large_model_notice(replace(large, masking=MaskingSpec(1)))
     assert "scores" not in large_model_notice(replace(large, scoring=replace(large.scoring, rule="none")))
 
 

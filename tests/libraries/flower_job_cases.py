@@ -180,6 +180,27 @@ def test_ctrl_c_ends_a_job_without_waiting_for_its_training(network, tmp_path):
     assert (tmp_path / "log").read_text().endswith("Nothing is lost: the same command continues interrupted.\n")
 
 
+def test_after_ctrl_c_a_simulation_waits_for_the_running_client_and_begins_no_other(tmp_path):
+    waiting = """
+    pathlib.Path(f"begun-{context.node_id}").touch()
+    while not pathlib.Path("may-end").exists():
+        time.sleep(0.05)
+    gradient = x.T"""
+    app, log = write_app(tmp_path / "app", changes=[("\n    gradient = x.T", waiting)]), tmp_path / "log"
+
+    with process(tmp_path, "run", app) as simulation:
+        try:
+            wait_for(lambda: any(tmp_path.glob("begun-*")) or simulation.poll() is not None, 300)
+            simulation.send_signal(signal.SIGINT)
+            wait_for(lambda: "one that is running must end first" in log.read_text(), 300)
+        finally:
+            (tmp_path / "may-end").touch()
+        assert simulation.wait() == 130
+
+    assert len(list(tmp_path.glob("begun-*"))) == 1
+    assert "Traceback" not in log.read_text()
+
+
 def test_participant_serve_runs_an_app(network, tmp_path):
     app = write_app(tmp_path / "app")
     program = f"[fabric-fl, run, {app}, --node-config, partition-id=1]"

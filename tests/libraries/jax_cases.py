@@ -9,7 +9,7 @@ import jax.numpy as jnp
 import numpy as np
 import optax
 import pytest
-from flax import linen
+from flax import linen, nnx
 from flax.training.train_state import TrainState
 from own_tasks import OwnTask
 
@@ -111,31 +111,45 @@ def test_an_optimizers_state_among_plain_arrays_gets_a_warning_whose_remedies_wo
     assert not caplog.text
 
 
-@jax.tree_util.register_pytree_node_class
-class Box:
-    """It stands for one array, as a variable of Flax NNX does."""
+class Tied(nnx.Module):
+    def __init__(self):
+        rngs = nnx.Rngs(0)
+        self.first, self.second = (nnx.Linear(3, 3, use_bias=False, rngs=rngs) for _ in range(2))
+        self.second.kernel = self.first.kernel
+        self.norm, self.dropout = nnx.BatchNorm(3, rngs=rngs), nnx.Dropout(0.2, rngs=rngs)
 
-    def __init__(self, value):
-        self.value, self.shape, self.dtype = value, value.shape, value.dtype
-
-    def tree_flatten(self):
-        return (self.value,), None
-
-    @classmethod
-    def tree_unflatten(cls, _, values):
-        return cls(*values)
+    def __call__(self, x):
+        return self.second(self.dropout(self.norm(self.first(x)))).sum(1, keepdims=True)
 
 
-def test_a_variable_at_two_places_stays_one_weight(tmp_path):
-    model = dict.fromkeys(("encoder", "decoder"), Box(jnp.zeros(2)))
+def with_optimizer():
+    net = Tied()
+    return {"net": net, "optimizer": nnx.Optimizer(net, ADAM, wrt=nnx.Param)}
 
-    def fit(model, job):
-        model["decoder"].value += 1
 
-    task = OwnTask(tmp_path, model)
+@nnx.jit
+def step_in_place(model, x, y):
+    model["optimizer"].update(model["net"], nnx.grad(lambda net: jnp.mean((net(x) - y) ** 2))(model["net"]))
 
-    assert task.names == ["encoder"]
-    assert task.update((X, Y), model=model, fit=fit).delta.arrays()[0].tolist() == [-1, -1]
+
+def test_nnx_trains_in_place_with_a_tied_weight_and_its_own_optimizer_and_dropout(network):
+    sites, shared = [with_optimizer(), with_optimizer()], (nnx.Param, nnx.BatchStat)
+    for _ in range(3):
+        for site, data in zip(sites, DATA.values(), strict=True):
+            step_in_place(site, *data)
+        average = mean(*(nnx.state(site["net"], shared) for site in sites))
+        for site in sites:
+            nnx.update(site["net"], average)
+
+    network["North"].create_task("nnx", fl.weights_of(with_optimizer), rounds=3)
+    result = network.train("nnx", DATA, model=with_optimizer, fit=lambda model, job: step_in_place(model, *job.data))
+
+    net = result.model["net"]
+    assert len(result.committed.tensors.names) == 5
+    assert net.second.kernel is net.first.kernel
+    assert result.model["optimizer"].step[...] == 3
+    for array, wanted in zip(*map(jax.tree.leaves, (nnx.state(net, shared), average)), strict=True):
+        np.testing.assert_allclose(array, wanted, atol=1e-5)
 
 
 def test_callable_objects_are_told_from_builders():

@@ -9,7 +9,7 @@ from contextlib import ExitStack, contextmanager
 from typing import TypeVar
 
 from fabric_fl.blobs import BlobUnavailableError
-from fabric_fl.learning.interruption import interruptible, warn_of_running_call
+from fabric_fl.learning.interruption import interruptible
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.sdk.result import Result
@@ -39,6 +39,11 @@ class BackgroundJob:
         self._changed = threading.Condition()
         self._result: Future[Result] = Future()
         self._thread: threading.Thread | None = None
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the job's thread has started, and not yet ended."""
+        return self._thread is not None and self._thread.is_alive()
 
     def start(self, train: Callable[[], Result]) -> None:
         """Call `train` in a new thread."""
@@ -124,8 +129,6 @@ class BackgroundJob:
         self.stop.set()
         if self._thread is not None:
             self._thread.join(wait_s)
-            if self._thread.is_alive():
-                warn_of_running_call()
 
     def _note(self, newest: int) -> None:
         with self._changed:

@@ -22,6 +22,7 @@ from fabric_fl.flower.grid import LedgerGrid, Part, TaskEnded
 from fabric_fl.flower.hooks import SERVER_NODE, allow_messages, intercepting_start
 from fabric_fl.flower.project import PAIR, App, Project
 from fabric_fl.flower.run_config import RunConfig
+from fabric_fl.learning.interruption import warn_of_running_call
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.sdk.result import Result
 
@@ -49,7 +50,8 @@ def load_server_app(app: App) -> Any:
 def serve(server: Any, app: App, config: RunConfig, part: Part) -> AppResult:
     """Run a ServerApp and the organisations' job until both have ended, and return the task's result."""
     with ExitStack() as undo:
-        inbox = Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-")))
+        # After Ctrl-C, a ClientApp may still write its reply while the folder is removed.
+        inbox = Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-", ignore_cleanup_errors=True)))
         grid = LedgerGrid(app, config, part, inbox, undo)
         allow_messages(grid.run_id)
         context, history = Context(grid.run_id, SERVER_NODE, {}, RecordDict(), dict(config.values)), None
@@ -65,6 +67,9 @@ def serve(server: Any, app: App, config: RunConfig, part: Part) -> AppResult:
             result, ending = _await_end(grid, part)
         finally:
             grid.job.end(_INTERRUPTED_S if isinstance(sys.exception(), KeyboardInterrupt) else None)
+            if part.is_simulation and grid.job.is_running:  # It still needs the inbox and the network.
+                warn_of_running_call()
+                grid.job.end()
         return AppResult.of(result, (*grid.notices.differences(), *ending), history)
 
 

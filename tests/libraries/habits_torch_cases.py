@@ -152,6 +152,12 @@ def test_a_script_whose_task_has_sent_class_weights_since_an_earlier_release_run
         assert [me.create_task(task.id, fl.weights_of(Weighted())) for task in (old, new)] == [old, new]
 
 
+def test_the_description_of_a_model_with_class_weights_can_be_pickled():
+    described = fl.weights_of(Weighted())
+
+    assert pickle.loads(pickle.dumps(described)).encoded() == described.encoded()
+
+
 def test_with_noise_the_error_says_how_to_share_constant_class_weights(tmp_path):
     private = {"purpose": "care", "privacy": {"noise": 1}, "config": {"private": True}}
     with pytest.raises(fl.FabricFLError, match=r'constants .* `weights_of\(model, send=\["loss.pos_weight"\]\)`'):
@@ -173,10 +179,12 @@ def test_another_constant_buffer_that_the_task_replaces_is_reported_once(tmp_pat
     assert caplog.text.count('`weights_of(model, local=["mean"])`') == len(caplog.records) == warnings
 
 
-def test_running_statistics_that_differ_are_not_reported(tmp_path, caplog):
+@pytest.mark.parametrize("is_training", [True, False])
+def test_running_statistics_that_differ_are_not_reported(tmp_path, caplog, is_training):
     net = nn.Sequential(nn.BatchNorm1d(4), nn.Linear(4, 2))
     task = OwnTask(tmp_path, net)
     net(X)
+    net[0].train(is_training)
 
     task.update(DATA, model=net, fit=step)
 

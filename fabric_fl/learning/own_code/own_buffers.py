@@ -10,7 +10,7 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.accounting import names_of
-from fabric_fl.learning.own_code.roles import Role, named_places
+from fabric_fl.learning.own_code.roles import Role, is_running_statistic, named_places
 from fabric_fl.learning.own_code.weights import Weights
 
 logger = logging.getLogger(__name__)
@@ -21,6 +21,8 @@ _RELATIVE, _ABSOLUTE = 2**-7, 1e-6
 
 class OwnBuffers:
     """The arrays of a model that count as running statistics, and differ from the task's before these are loaded.
+
+    Those of a normalisation are left out: in evaluation mode, it is meant to keep the creator's pretrained values.
 
     Args:
         weights: The user's model, with the values that it was given.
@@ -35,6 +37,7 @@ class OwnBuffers:
             for index, (place, part) in enumerate(zip(weights.sent_places, weights.sent, strict=True))
             if part.role is Role.STATISTIC
             and place not in named
+            and not is_running_statistic(part.name)
             and not np.allclose(as_array(part.value), committed[index], _RELATIVE, _ABSOLUTE)
         ]
 

@@ -147,7 +147,6 @@ def _container_command(program: Program) -> tuple[str, ...]:
 def _health_check_command(program: Program) -> tuple[str, ...]:
     """Return a bash command that probes a Fabric node's /healthz; the official images have neither curl nor wget."""
     at: Address = program.listens[f"{program.name} operations"]
-    ask = (
-        f"exec 3<>/dev/tcp/{at.host}/{at.port} && printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3 && grep -q ' 200 ' <&3"
-    )
-    return ("bash", "-c", ask)
+    ask = f"exec 3<>/dev/tcp/{at.host}/{at.port} && printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3"
+    # Docker kills a check that takes too long. Without `exec`, its grep would remain, because nodes reap no children.
+    return ("bash", "-c", f"{ask} && exec grep -q ' 200 ' <&3")

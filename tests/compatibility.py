@@ -175,7 +175,9 @@ def described(before: tuple[str, str], checks: list[dict], tested: dict[str, str
 def suite(name: str, environment: dict[str, str], arguments: list[str], report: Path) -> list[dict]:
     """Run pytest and return a record for each test."""
     command = [sys.executable, "-m", "pytest", "-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *arguments]
-    subprocess.run(command, cwd=ROOT, env={**os.environ, **environment}, check=False)
+    done = subprocess.run(command, cwd=ROOT, env={**os.environ, **environment}, check=False)
+    if done.returncode not in (0, 1):  # The report of an interrupted run lacks the tests that it has not reached.
+        sys.exit(f"{name}: pytest did not finish, so this is not recorded.")
     return [read(name, case) for case in ET.parse(report).iter("testcase")]
 
 

@@ -73,7 +73,7 @@ def _compose_service(home: Home, program: Program, container: Container) -> dict
         "healthcheck": {
             "test": ["CMD", *container.alive],
             "interval": "10s",
-            "timeout": "5s",
+            "timeout": "30s",  # On a busy machine, Docker needs seconds to start the check.
             "retries": 3,
             "start_period": "30s",
         },

@@ -257,7 +257,8 @@ def tested_in_docker(parts: dict[str, Any]) -> str:
     checks = [check for run in parts.values() for check in run["checks"]]
     lacking = ", ".join(part for part in DOCKER_PARTS if part not in parts)
     untested = "[no Docker Desktop or ARM64](docs/docker.md#what-was-tested)"
-    return f"{tested}; {untested}{shortfall(checks)}" + f". Without a record: {lacking}" * bool(lacking)
+    said = f"{tested}; {untested}{shortfall(checks)}"
+    return said + f". These parts of `make test-docker` have no finished run: {lacking}" * bool(lacking)
 
 
 def shortfall(checks: list[dict]) -> str:

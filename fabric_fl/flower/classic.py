@@ -195,7 +195,8 @@ def _answering_get_parameters(manager: Any, node: int, ask: Ask) -> Iterator[Non
 
     def get_parameters(ins: GetParametersIns, *_: Any, **__: Any) -> GetParametersRes:
         undo.close()  # The other nodes are out of reach.
-        reply = ask(Message(RecordDict({"getparametersins.config": ConfigRecord(ins.config)}), node, "get_parameters"))
+        content = RecordDict({"getparametersins.config": ConfigRecord({**ins.config})})
+        reply = ask(Message(content, node, "get_parameters"))
         if reason := error_of(reply):
             raise FlowerAppError(f"the app has no initial model: {reason}", remedy=_GIVE_A_MODEL)
         return GetParametersRes(_OK, parameters_of(reply.content.array_records["getparametersres.parameters"]))

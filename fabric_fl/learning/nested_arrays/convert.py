@@ -23,6 +23,12 @@ def as_array(value: Any) -> Array:
     return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
 
 
+def values_at(value: Any, positions: Array) -> Array:
+    """Return a tensor's values at these flat positions. A PyTorch tensor is read on its device, and is not copied."""
+    values = value.detach() if is_from(value, "torch") else as_array(value)
+    return as_array(values.reshape(-1)[positions])
+
+
 def array_like(leaf: Any, values: Array) -> Any:
     """Convert numpy values to the library (PyTorch, JAX, TensorFlow or numpy) and dtype of the array `leaf`."""
     if is_from(leaf, "torch"):

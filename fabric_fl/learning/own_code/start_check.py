@@ -17,9 +17,8 @@ from weakref import WeakValueDictionary
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.nested_arrays.convert import as_array
+from fabric_fl.learning.nested_arrays.convert import values_at
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
-from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.runtime import torch
 
 logger = logging.getLogger(__name__)
@@ -111,11 +110,9 @@ def _samples_by_shape(weights: Iterable[Any]) -> dict[tuple[int, ...], list[Arra
     """Return some values of each array as float32, from the same positions in all arrays of a shape."""
     samples = defaultdict(list)
     for weight in weights:
-        # A PyTorch tensor is sampled on its device, so that a large model is not copied.
-        values = weight.detach() if is_from(weight, "torch") else as_array(weight)
-        size = int(np.prod(values.shape))
+        size = int(np.prod(np.shape(weight)))
         positions = np.random.default_rng(0).choice(size, min(size, _SAMPLED), replace=False)
-        samples[tuple(values.shape)].append(as_array(values.reshape(-1)[positions]).astype(np.float32))
+        samples[tuple(np.shape(weight))].append(values_at(weight, positions).astype(np.float32))
     return dict(samples)
 
 

@@ -38,7 +38,8 @@ def typed():
         *((command, whole) for _, command, whole in on_pages()),
         *((command, True) for _, command in in_messages()),
     ):
-        if ours := re.search(r"fabric-fl [^;|&]*", command):
+        is_image = command.startswith("docker build") or "--entrypoint" in command  # The image has the same name.
+        if not is_image and (ours := re.search(r"fabric-fl [^;|&]*", command)):
             yield ours[0].replace("$ORG", "org1").strip(), whole
 
 

@@ -46,38 +46,37 @@ def is_jax_object(thing: Any) -> bool:
 
 def arrays_in(tree: Any) -> Iterator[Leaf]:
     """Yield the leaves of a tree, without its settings and the further places of a tied weight."""
-    boxes: dict[int, Any] = {}
-
-    def walk(node: Leaf) -> Iterator[Leaf]:
-        if id(node.value) in boxes:
-            return
-        if _is_box(node.value):
-            boxes[id(node.value)] = node.value
-        if opened := _opened(node):
-            for child in opened[0]:
-                yield from walk(child)
-        elif not node.is_setting:
-            yield node
-
-    return walk(Leaf(tree))
+    return _walk(Leaf(tree), {})
 
 
 def with_arrays(tree: Any, arrays: Mapping[str, Any]) -> Any:
     """Return a copy of a tree, with the array of the same name in place of each leaf that `arrays_in` yields."""
-    boxes: dict[int, tuple[Any, Any]] = {}  # The old box is kept, so that no other object gets its `id`.
+    return _copy(Leaf(tree), arrays, {})
 
-    def copy(node: Leaf) -> Any:
-        if id(node.value) in boxes:
-            return boxes[id(node.value)][1]
-        if not (opened := _opened(node)):
-            return node.value if node.is_setting else arrays[node.name]
-        children, build = opened
-        new = build([copy(child) for child in children])
-        if _is_box(node.value):
-            boxes[id(node.value)] = node.value, new
-        return new
 
-    return copy(Leaf(tree))
+# These two are not inner functions, because a recursive closure would keep a model in memory until the next collection.
+def _walk(node: Leaf, boxes: dict[int, Any]) -> Iterator[Leaf]:
+    if id(node.value) in boxes:
+        return
+    if _is_box(node.value):
+        boxes[id(node.value)] = node.value
+    if opened := _opened(node):
+        for child in opened[0]:
+            yield from _walk(child, boxes)
+    elif not node.is_setting:
+        yield node
+
+
+def _copy(node: Leaf, arrays: Mapping[str, Any], boxes: dict[int, tuple[Any, Any]]) -> Any:
+    if id(node.value) in boxes:
+        return boxes[id(node.value)][1]
+    if not (opened := _opened(node)):
+        return node.value if node.is_setting else arrays[node.name]
+    children, build = opened
+    new = build([_copy(child, arrays, boxes) for child in children])
+    if _is_box(node.value):
+        boxes[id(node.value)] = node.value, new  # The old box is kept, so that no other object gets its `id`.
+    return new
 
 
 def _opened(node: Leaf) -> tuple[list[Leaf], Callable[[list[Any]], Any]] | None:

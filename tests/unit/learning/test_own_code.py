@@ -1,8 +1,10 @@
 """Own code on arrays, and clients: what reaches `fit`, what is sent, and what is rejected before that."""
 
 import copy
+import gc
 import json
 import random
+import weakref
 from typing import NamedTuple
 
 import numpy as np
@@ -15,6 +17,7 @@ from fabric_fl.aggregation import digest, encode
 from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingError
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.nested_arrays.tree import with_arrays
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.trainer_checks import require_change
 from fabric_fl.tasks.taskfile import TaskFileError
@@ -359,3 +362,14 @@ def test_a_weight_whose_name_is_at_another_position_in_the_task_causes_one_warni
     assert caplog.text.count("Your weight 'value' is averaged with the task's 'query'") == warnings
     assert caplog.text.count("by position, because some names differ, such as 'classifier'") == warnings
     assert caplog.text.count("is averaged with") == warnings
+
+
+def test_a_replaced_model_is_freed_without_the_garbage_collector():
+    gc.disable()
+    try:
+        model = with_arrays({"dense": [np.zeros(3)]}, {"dense.0": np.ones(3)})
+        array = weakref.ref(model["dense"][0])
+        del model
+        assert array() is None
+    finally:
+        gc.enable()

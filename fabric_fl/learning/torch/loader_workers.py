@@ -5,10 +5,19 @@ from __future__ import annotations
 import os
 import re
 
+from fabric_fl.learning.errors import DataError
 
-def dead_worker_remedy(error: BaseException) -> str:
-    """Return what to do if an error says that a worker has died, and gRPC may be the cause; otherwise ""."""
+DEAD_WORKER_REMEDY = (
+    "gRPC can crash a loader's workers. Start your program with the variable GRPC_ENABLE_FORK_SUPPORT=0."
+)
+
+
+def is_dead_worker(error: BaseException) -> bool:
+    """Return whether an error is the death of a loader's worker, which gRPC can have caused."""
     has_died = re.search(r"DataLoader worker \(pid.*(exited unexpectedly|is killed by signal)", str(error))
-    if not has_died or os.environ.get("GRPC_ENABLE_FORK_SUPPORT") == "0":
-        return ""
-    return "gRPC can crash a loader's workers. Start your program with the variable GRPC_ENABLE_FORK_SUPPORT=0."
+    return bool(has_died) and os.environ.get("GRPC_ENABLE_FORK_SUPPORT") != "0"
+
+
+def dead_worker_error(error: BaseException) -> DataError:
+    """Return the error for a batch that a dead worker has not delivered."""
+    return DataError(f"a batch cannot be read: {error}", code="FL-DATA-EXAMPLE", remedy=DEAD_WORKER_REMEDY)

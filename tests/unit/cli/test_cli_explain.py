@@ -108,5 +108,5 @@ def test_the_list_has_each_page_once_below_its_part_of_the_manual():
     names = {heading: [line.split()[0] for line in lines] for heading, *lines in parts}
 
     assert list(names) == ["Tutorials:", "Guides:", "Explanations:", "Reference:"]
-    assert names["Guides:"][:2] == ["own-code", "flower"]
+    assert names["Guides:"][:3] == ["own-code", "recipes", "flower"]
     assert sorted(name for part in names.values() for name in part) == sorted(pages())

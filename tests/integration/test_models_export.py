@@ -185,7 +185,7 @@ def test_every_command_of_the_page_runs_and_tff_goes_on_from_what_the_last_one_w
         ["sh", "-e"], cwd=tmp_path, env=by_hand, input="".join(COMMANDS), capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stdout + done.stderr
-    assert len(COMMANDS) == 4
+    assert len(COMMANDS) == 5
     assert re.search(r"^holds", done.stdout, re.MULTILINE), done.stdout
     assert {"task-1.tar", "rebuilt.safetensors", "rebuilt.state.safetensors", "state"} < {
         path.name for path in tmp_path.iterdir()

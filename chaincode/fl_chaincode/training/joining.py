@@ -82,8 +82,9 @@ def _renew_series(state: Writer, task: Task, record: Record) -> bool:
 def _is_last_to_join(state: Writer, task: Task, trainer: str, kind: type[Record]) -> bool:
     """Return whether all other trainers have joined, reading from this one's successor to the first that has not.
 
-    Only one absent trainer then reads the key of another. So a join invalidates at most one other, and n trainers send
-    fewer than 2n. The last valid join always opens the round, because any trainer that it has missed invalidates it.
+    The key of each absent trainer is then read by only one other. So a join invalidates at most one other, and n
+    trainers send fewer than 2n. The last valid join always opens the round, because any trainer that it has missed
+    invalidates it.
     """
     place = task.trainers.index(trainer)
     others = (*task.trainers[place + 1 :], *task.trainers[:place])

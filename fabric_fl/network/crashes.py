@@ -15,7 +15,7 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.program import ProcessStatus
 
 CRASHES = 3
-"""A process keeps crashing once it has ended this many times within five minutes."""
+"""A process keeps crashing once it has ended this many times within five minutes; Docker counts since `up`."""
 STEADY_SECONDS = 15
 """It has recovered once it has run for this long."""
 _PERIOD = datetime.timedelta(minutes=5)
@@ -34,7 +34,8 @@ def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
     since = f"{datetime.datetime.now().astimezone() - _PERIOD:%Y-%m-%d %H:%M:%S}"  # supervisord logs the local time.
     log = _tail(home.logs / "supervisord.log").rpartition("supervisord started with pid")[2]
     exits = Counter(name for moment, name in _EXIT.findall(log) if moment >= since)
-    exits.update({process.name: process.restarts or 0 for process in processes})  # Docker keeps only their number.
+    # Docker keeps only their number, also for a container that has been stopped since.
+    exits.update({process.name: process.restarts or 0 for process in processes if process.state == "RUNNING"})
     return [
         process.name
         for process in processes

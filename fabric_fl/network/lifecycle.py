@@ -289,18 +289,20 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
         Whether any of the network's processes was running.
     """
     place = Home.at(home)
+    # A deleted directory may have left containers, also if it now has a network without Docker.
+    may_have_abandoned = os.environ.get("FABRIC_RUNTIME") == "docker" and not place.compose_file.exists()
     if not place.root.exists():  # The directory was deleted, but the network's processes may still be running.
         ran = bool(orphans.find(place))
         orphans.end(place, grace_s=STOP_SECONDS)
-        return (os.environ.get("FABRIC_RUNTIME") == "docker" and _remove_abandoned_containers(place)) or ran
-    with place.locked():
-        supervisor = runner_of(place)
-        ran = supervisor.is_running() or bool(orphans.find(place))
-        supervisor.shutdown()
-        # delete the directory only if `up` created a network in it
-        if wipe and place.record.exists():
-            shutil.rmtree(place.root)
-    return ran
+    else:
+        with place.locked():
+            supervisor = runner_of(place)
+            ran = supervisor.is_running() or bool(orphans.find(place))
+            supervisor.shutdown()
+            # delete the directory only if `up` created a network in it
+            if wipe and place.record.exists():
+                shutil.rmtree(place.root)
+    return (may_have_abandoned and _remove_abandoned_containers(place)) or ran
 
 
 def status(home: str | Path = ".network") -> NetworkStatus:

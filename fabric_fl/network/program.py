@@ -21,11 +21,13 @@ class Recipe:
         file: The Dockerfile's path in a checkout.
         arguments: The values of its `ARG` instructions.
         substitute: A larger image that also serves, if this one cannot be built here; "" if there is none.
+        libraries: The digest of the files that choose its libraries, if its tag does not depend on them; otherwise "".
     """
 
     file: str
     arguments: Mapping[str, str] = field(default_factory=dict)
     substitute: str = ""
+    libraries: str = ""
 
 
 @dataclass(frozen=True)

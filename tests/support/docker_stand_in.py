@@ -1,8 +1,8 @@
 """A program in Docker's place, for the quick tests: it writes down what it is asked, and starts nothing.
 
 `make test-docker` uses a real engine. DOCKER_STAND_IN names this one's directory: `calls` lists every call, `images`
-what was pulled or built, and `system` and `version` replace those answers. `silent` makes it answer like a client
-without an engine, and `plain` like one without Compose.
+what was pulled or built, and `system`, `version` and `labels` replace those answers. `silent` makes it answer like a
+client without an engine, and `plain` like one without Compose.
 """
 
 import json
@@ -25,7 +25,9 @@ def main(arguments):
         case ["version", *_]:
             print(read("version", "1.41 20.10.24+dfsg1"))
         case ["image", "inspect", image]:
-            sys.exit(None if image in read("images").split() else f"Error response from daemon: No such image: {image}")
+            if image not in read("images").split():
+                sys.exit(f"Error response from daemon: No such image: {image}")
+            print(json.dumps([{"Config": {"Labels": json.loads(read("labels", "null"))}}]))
         case ["pull", *_, image] | ["tag", _, image] | ["build", *_, "--tag", image, _]:
             (PLACE / "images").write_text(f"{read('images')}\n{image}")
         case ["ps", *_]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import shutil
@@ -100,17 +101,19 @@ class Docker:
                 check=False,
             )
         except subprocess.TimeoutExpired as error:
-            raise DockerError(f"{shown} did not end within {seconds:.0f} s") from error
+            output = b"\n".join(filter(None, (error.stdout, error.stderr))).decode(errors="replace")
+            problem = f"{shown} did not end within {seconds:.0f} s"
+            if arguments[0] == "build":
+                raise _build_error(problem, output) from error
+            remedy = "Check that Docker answers and can reach its registry, and run the command again."
+            raise DockerError(problem, remedy=remedy) from error
         except OSError as error:
             raise DockerError(f"{shown} cannot be started: {error.strerror}") from error
         if done.returncode:
-            lines = [line for line in _COLOUR.sub("", f"{done.stdout}\n{done.stderr}").splitlines() if line.strip()]
+            output = f"{done.stdout}\n{done.stderr}"
             if arguments[0] == "build":
-                raise DockerError(
-                    "\n  ".join([f"{shown} failed. Its last lines are:", *lines[-_SHOWN_LINES:]]),
-                    remedy="Correct what these lines name, and run the command again. A build downloads packages, so "
-                    "behind a proxy, Docker needs it under `proxies` in ~/.docker/config.json.",
-                )
+                raise _build_error(f"{shown} failed", output)
+            lines = _lines(output)
             raise DockerError(f"{shown}: {lines[-1].strip() if lines else f'exit code {done.returncode}'}")
         return done.stdout
 
@@ -121,6 +124,23 @@ class Docker:
         except DockerError:
             return False
         return True
+
+    def labels(self, image: str) -> dict[str, str]:
+        """Return the labels of an image that is present on this machine."""
+        (found,) = json.loads(self.run("image", "inspect", image))
+        return found["Config"].get("Labels") or {}
+
+
+def _lines(output: str) -> list[str]:
+    return [line for line in _COLOUR.sub("", output).splitlines() if line.strip()]
+
+
+def _build_error(problem: str, output: str) -> DockerError:
+    return DockerError(
+        "\n  ".join([f"{problem}. Its last lines are:", *_lines(output)[-_SHOWN_LINES:]]),
+        remedy="Correct what these lines name, and run the command again. A build downloads packages, so "
+        "behind a proxy, Docker needs it under `proxies` in ~/.docker/config.json.",
+    )
 
 
 def _separate_compose(environ: Mapping[str, str]) -> str:

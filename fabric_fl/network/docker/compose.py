@@ -26,6 +26,7 @@ _IMAGE_SECONDS = 900.0  # A build or pull downloads the image.
 _UP_SECONDS = 120.0
 _SERVICE = "com.docker.compose.service"
 _PROJECT = "com.docker.compose.project"
+_LIBRARIES = "fabric-fl.libraries"
 # Docker's states, translated to supervisord's, which `status` shows.
 _STATES = {"running": "RUNNING", "restarting": "BACKOFF", "created": "STARTING", "paused": "STOPPED"}
 
@@ -88,9 +89,11 @@ class Compose:
                 self._docker.run("pull", "--quiet", container.image, seconds=_IMAGE_SECONDS)
 
     def _has_image(self, container: Container) -> bool:
-        """Return whether a container's image is here, after giving its tag to an image that can replace it."""
+        """Return whether a container's image is here and current, after giving its tag to one that can replace it."""
         if self._docker.has_image(container.image):
-            return True
+            libraries = container.recipe.libraries if container.recipe is not None else ""
+            # An image without the label was built by hand, perhaps because this machine cannot build it.
+            return not libraries or self._docker.labels(container.image).get(_LIBRARIES, libraries) == libraries
         substitute = container.recipe.substitute if container.recipe is not None and container.build is None else ""
         if substitute and self._docker.has_image(substitute):
             self._docker.run("tag", substitute, container.image)
@@ -182,6 +185,8 @@ def _build_arguments(container: Container, checkout: Path) -> list[str]:
     """Return the arguments of `docker` that build a container's image from a checkout of fabric-fl."""
     assert container.recipe is not None
     settings = [f"--build-arg={name}={value}" for name, value in container.recipe.arguments.items()]
+    if container.recipe.libraries:
+        settings.append(f"--label={_LIBRARIES}={container.recipe.libraries}")
     return [
         "build",
         "--file",

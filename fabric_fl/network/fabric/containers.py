@@ -86,14 +86,17 @@ def _peer_or_orderer_container(program: Program, node: Peer | Orderer, versions:
 
 def _chaincode_container(program: Program, contract: ContractProcess) -> Container:
     digest = contract.rules.package.source
+    dockerfile = _dockerfile("fl_chaincode", "Dockerfile") if digest == rules_digest() else None
+    # The tag has only the rules' digest, so that a later release still finds this image until the upgrade.
+    libraries = _digest(dockerfile.parent, [dockerfile, dockerfile.with_name("requirements.txt")]) if dockerfile else ""
     return Container(
         image=chaincode_image(digest),
         command=(),
         reads=(str(Layout.relative().chaincode(contract.organisation) / "server"),),
         writes=(),
         alive=_port_check_command(program, "/opt/chaincode/bin/python"),
-        build=_dockerfile("fl_chaincode", "Dockerfile") if digest == rules_digest() else None,
-        recipe=Recipe("chaincode/Dockerfile"),
+        build=dockerfile,
+        recipe=Recipe("chaincode/Dockerfile", libraries=libraries),
     )
 
 
@@ -118,11 +121,17 @@ def _store_container(program: Program, store: ServedStore, home: Home) -> Contai
 
 def _source_digest(dockerfile: Path) -> str:
     """Return the SHA-256 of the store's Dockerfile, and of the code and the list of libraries in its checkout."""
-    checkout, digest = dockerfile.parents[1], hashlib.sha256()
+    checkout = dockerfile.parents[1]
     code = [file for package in _STORE_PACKAGES for file in sorted((checkout / package).rglob("*.py"))]
-    for file in (dockerfile, checkout / "uv.lock", *code):
+    return _digest(checkout, [dockerfile, checkout / "uv.lock", *code])
+
+
+def _digest(folder: Path, files: Sequence[Path]) -> str:
+    """Return the SHA-256 of files, with their paths within a folder."""
+    digest = hashlib.sha256()
+    for file in files:
         content = file.read_bytes()
-        digest.update(f"{file.relative_to(checkout)} {len(content)}\n".encode() + content)
+        digest.update(f"{file.relative_to(folder)} {len(content)}\n".encode() + content)
     return digest.hexdigest()
 
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from unittest.mock import ANY
 
 import check_jsonschema
 import pytest
@@ -16,6 +17,7 @@ from docker_programs import put_on_path
 
 from fabric_fl import __version__, network
 from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, NotReadyError, Plan, Versions
+from fabric_fl.network.crashes import crashing
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.docker.compose import Compose
@@ -26,6 +28,7 @@ from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.plan import load, resolve_ports, save
+from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.store.store_profile import write_store_profiles
 from fabric_fl.network.supervision import Supervisor
@@ -185,14 +188,31 @@ def test_images_are_looked_for_then_pulled_or_built_once(home, programs, docker)
     looked = [["image", "inspect", image] for image in wanted]
     pulled = [["pull", "--quiet", image] for image in wanted]
     own = ["image", "inspect", chaincode_image()]
-    built = ["build", "--file", str(ROOT / "chaincode" / "Dockerfile"), "--tag", chaincode_image(), str(ROOT)]
+    built = ["build", "--file", str(ROOT / "chaincode" / "Dockerfile"), ANY, "--tag", chaincode_image(), str(ROOT)]
     assert calls[2:] == [*looked, own, *pulled, built]
-    assert [call[0] for call in docker.calls()[len(calls) :]] == ["image"] * 4
+    assert {call[0] for call in docker.calls()[len(calls) :]} == {"image"}
     assert len(told) == 4
 
 
+def test_the_contracts_image_is_built_again_only_if_it_has_other_libraries(home, programs, docker):
+    def is_built_with(libraries):
+        (docker.place / "labels").write_text(json.dumps({name: libraries}))
+        docker.forget()
+        Compose(home).prepare(programs, print)
+        return "build" in [call[0] for call in docker.calls()]
+
+    Compose(home).prepare(programs, print)
+    _, name, present = docker.calls()[-1][3].split("=")
+
+    assert not is_built_with(present)
+    assert is_built_with("earlier")
+
+
 def from_a_wheel(programs):
-    return [replace(program, container=replace(program.container, build=None)) for program in programs]
+    def without_checkout(container):
+        return replace(container, build=None, recipe=container.recipe and replace(container.recipe, libraries=""))
+
+    return [replace(program, container=without_checkout(program.container)) for program in programs]
 
 
 @pytest.fixture
@@ -310,6 +330,28 @@ def test_container_states_are_shown_like_native_process_states(home, programs, d
     ]
 
 
+def test_a_stopped_container_does_not_keep_crashing_although_it_once_did(home):
+    def crashing_as(state):
+        return crashing(home, [ProcessStatus("orderer1", state, 0, 0, "", restarts=3)])
+
+    assert crashing_as("RUNNING") == ["orderer1"]
+    assert crashing_as("EXITED") == []
+
+
+def test_down_removes_a_deleted_folders_containers_although_the_folder_exists_again(
+    home, programs, docker, monkeypatch
+):
+    lay_what_enrolment_lays(home)
+    runner = Compose(home)
+    runner.prepare(programs, print)
+    runner.run(programs)
+    home.compose_file.unlink()
+    monkeypatch.setenv("FABRIC_RUNTIME", "docker")
+
+    assert network.down(home.root) is True
+    assert not runner.is_running()
+
+
 def test_logs_use_docker_compose_and_reject_an_unknown_name(home, programs, docker):
     lay_what_enrolment_lays(home)
     runner = Compose(home)
@@ -401,13 +443,14 @@ def test_on_docker_desktop_up_and_doctor_name_host_networking(home, docker, tmp_
     assert all("host networking" in text for text in (told[0], refused.value.remedy, warning.remedy))
 
 
-def test_a_failed_build_shows_its_cause_and_does_not_say_to_start_docker(tmp_path):
+@pytest.mark.parametrize("end", ["exit 1", "exec sleep 60"])
+def test_a_failed_build_shows_its_cause_and_does_not_say_to_start_docker(tmp_path, end):
     lines = ["Step 5/9", "\x1b[91mCERTIFICATE_VERIFY_FAILED\x1b[0m", "The command returned a non-zero code: 1"]
-    (program := tmp_path / "docker").write_text(f"#!/bin/sh\nprintf '%s\\n' {shlex.join(lines)}; exit 1\n")
+    (program := tmp_path / "docker").write_text(f"#!/bin/sh\nprintf '%s\\n' {shlex.join(lines)}; {end}\n")
     program.chmod(0o755)
 
     with pytest.raises(DockerError, match="\n  CERTIFICATE_VERIFY_FAILED\n  The command") as refused:
-        Docker(program).run("build", ".")
+        Docker(program).run("build", ".", seconds=3)
     assert "Start Docker" not in refused.value.remedy
 
 

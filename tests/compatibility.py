@@ -121,6 +121,9 @@ def docker(parts: Sequence[str]) -> int:
         before = tree()
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             checks = suite(part, {}, [f"tests/containers/{part}_cases.py"], Path(folder) / "report.xml")
+        if all(check["outcome"] == "skipped" for check in checks):
+            print(f"{part} was skipped, and its last record is kept: {checks[0]['reason']}", file=sys.stderr)
+            continue
         run = {"contract": rules_digest()} | described(before, checks, engine_versions())
         status |= write({"docker": json.loads(RECORD.read_text()).get("docker", {}) | {part: run}}, checks)
     return status

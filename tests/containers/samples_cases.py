@@ -1,6 +1,6 @@
-"""docs/test-network.md and docs/existing-channel.md as printed, on the unchanged test network of fabric-samples.
+"""docs/test-network.md and docs/existing-channel.md as printed, on the test network of fabric-samples.
 
-The tests build on each other, in the order of this file.
+Its peers are unchanged; only `network.sh` waits longer. The tests build on each other, in the order of this file.
 """
 
 from __future__ import annotations
@@ -125,9 +125,13 @@ def test_an_existing_channel_runs_with_fabrics_builder_the_contracts_image_and_s
     )
     (contract,) = (step.text for step in Page.read("docker.md").steps if "chaincode/Dockerfile" in step.text)
     build, start = contract.replace("fabric-fl-chaincode", checkout.mark).split("\n", 1)
+    (upgrade,) = (step.text for step in page if step.heading == "Upgrade the contract")
     checkout.run(build)
     ports = {number: free_ports(2) for number in (1, 2)}
     variables = {number: administrator(checkout, number, ports) for number in ports}
+    name = f"{checkout.mark}-$CORE_PEER_LOCALMSPID"  # Both organisations use one engine.
+    start = start.replace(f"--name {checkout.mark}", f"--name {name}")
+    restart = f"docker rm --force {name}\n{start}"
 
     with ExitStack() as stack:
         shells = {}
@@ -154,5 +158,22 @@ def test_an_existing_channel_runs_with_fabrics_builder_the_contracts_image_and_s
 
         assert " identical\n" in shells[2].run("fabric-fl audit sick --profile hospital").out
         shells[1].run("fabric-fl doctor --profile hospital")
+
+        shells[2].run(
+            f"CONTRACT_ADDRESS=${{CONTRACT_ADDRESS%:*}}:{free_ports(1)[0]}; rm -r contract/fl.json contract-tls"
+        )
+        shells[2].run(package + approve + restart)
+        wait_for(lambda: "problem" not in shells[2].run("fabric-fl doctor --profile hospital || true").out, 120, 2)
+
+        checkout.set_release("9.0.0")
+        checkout.run(build)
+        for shell in shells.values():
+            shell.run(upgrade)
+        shells[1].run(commit.replace("--sequence 1", "--sequence 2"))
+        for shell in shells.values():
+            shell.run(restart)
+        wait_for(lambda: "problem" not in shells[1].run("fabric-fl doctor --profile hospital || true").out, 120, 2)
+        assert "Version: 9.0.0+" in shells[1].run('peer lifecycle chaincode querycommitted -C "$CHANNEL"').out
+        assert " identical\n" in shells[2].run("fabric-fl audit sick --profile hospital").out
     for number in ports:
         wait_for(lambda number=number: f"Org{3 - number}MSP" in (tmp_path / str(number) / "store.log").read_text())

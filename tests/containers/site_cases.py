@@ -24,6 +24,12 @@ from hlf.osutil.ports import free_ports
 pytestmark = pytest.mark.timeout(1800)
 
 FOUND = "FABRIC_RUNTIME=docker fabric-fl network up --org org1"
+SERVE = "fabric-fl network service --monitor off; fabric-fl network up"
+# The first certificates last ten hours. Each of these longer lifetimes makes the present ones due at once.
+RENEWALS = {
+    "service": f"export FABRIC_FL_CERTIFICATE_MINUTES=6000; {SERVE}",
+    "command": "env -u FABRIC_FL_CERTIFICATE_MINUTES fabric-fl network renew",
+}
 CONSORTIUM = """
 schema: 1
 channel: fl
@@ -102,7 +108,7 @@ def test_the_service_takes_a_task_beside_the_containers(site: Site) -> None:
     write_data(site.folder / ".network" / "org1" / "data.npz")
     assign(site.folder / ".network" / "org1", ENTRY)
 
-    site.run("fabric-fl network service --monitor off; fabric-fl network up")
+    site.run(SERVE)
 
     site.train("first")
     status = json.loads(site.checkout.run("fabric-fl network status --format json", site.folder).out)
@@ -119,7 +125,8 @@ def test_the_stores_container_has_no_key_but_its_own_and_the_clients(site: Site)
     assert "tensorflow" not in site.in_store("pip", "list")
 
 
-def test_renewed_certificates_reach_the_containers(site: Site) -> None:
+@pytest.mark.parametrize("renewer", RENEWALS)
+def test_renewed_certificates_reach_the_containers(site: Site, renewer: str) -> None:
     status = json.loads(site.checkout.run("fabric-fl network status --format json", site.folder).out)
     store = next(each for each in containers_in(site.folder)["blobs-org1"]["Config"]["Env"] if "FL_STORE=" in each)
     ports = {"peer0-org1": status["organisations"][0]["gateway"], "blobs-org1": store}
@@ -129,9 +136,10 @@ def test_renewed_certificates_reach_the_containers(site: Site) -> None:
 
     before = served()
 
-    site.run("env -u FABRIC_FL_CERTIFICATE_MINUTES fabric-fl network renew")  # Ten hours are less than a month.
+    site.run(RENEWALS[renewer])
 
-    site.train("second")
+    wait_for(lambda: "Renewed" in (site.folder / ".network/logs/renewal.log").read_text(), 300, 1)
+    site.train(f"after-{renewer}")
     wait_for(lambda: "problem" not in site.run("fabric-fl doctor", status=None), 300, 2)
     for name, certificate in served().items():
         assert before[name] != certificate == (site.folder / ".network/fabric" / name / "tls/server.crt").read_text()
@@ -143,12 +151,16 @@ def test_a_backup_is_restored_while_the_lost_folders_containers_still_run(site: 
 
     site.run("fabric-fl network restore --rewind '../our backup'")
 
-    assert site.has_finished("second")
+    assert site.has_finished("after-command")
     for name, each in containers_in(site.folder).items():
         for mount in (mount["Source"] for mount in each["Mounts"] if mount["Type"] == "bind"):
             assert int(docker("exec", each["Id"], "stat", "-c", "%i", mount)) == Path(mount).stat().st_ino, name
-    site.run("fabric-fl network service --monitor off; fabric-fl network up")
-    site.train("third")
+    site.run(SERVE)
+    site.train("restored")
+
+
+def replaced(site: Site, before: dict[str, dict]) -> list[str]:
+    return [name for name, each in containers_in(site.folder).items() if each["Id"] != before[name]["Id"]]
 
 
 def test_a_change_of_the_source_replaces_only_the_stores_container(site: Site) -> None:
@@ -157,7 +169,15 @@ def test_a_change_of_the_source_replaces_only_the_stores_container(site: Site) -
 
     site.run("fabric-fl network up", DOCKER_BUILDKIT="1")
 
-    assert [name for name, each in containers_in(site.folder).items() if each["Id"] != before[name]["Id"]] == [
-        "blobs-org1"
-    ]
+    assert replaced(site, before) == ["blobs-org1"]
     site.in_store("python", "-c", "from fabric_fl.network.store.server import CHANGED")
+
+
+def test_a_change_of_the_contracts_libraries_replaces_only_its_container(site: Site) -> None:
+    before = containers_in(site.folder)
+    site.checkout.replace("chaincode/requirements.txt", r"\Z", "# changed\n")
+
+    site.run("fabric-fl network up")
+
+    assert replaced(site, before) == ["fl-org1"]
+    assert site.has_finished("restored")

@@ -53,14 +53,7 @@ class Image:
     entrypoint: list[str] = field(default_factory=list)
 
     def container(
-        self,
-        command: Sequence[str],
-        environment: Mapping[str, str],
-        mounts: Iterable[Mount],
-        *,
-        user: str = "",
-        folder: str = "",
-        tmpfs: Iterable[str] = (),
+        self, command: Sequence[str], environment: Mapping[str, str], mounts: Iterable[Mount], *, user: str = ""
     ) -> list[str]:
         """Return the words that run a command in the image, whose entry point the caller adds."""
         user_id, group_id = (user or self.user).split(":")
@@ -71,25 +64,26 @@ class Image:
             "--bounding-set=-all",
             "--no-new-privs",
         ]
-        steps = self._file_system(Path("/mnt"), mounts, tmpfs, folder or self.folder)
+        steps = self._file_system(Path("/mnt"), mounts, self.folder)
         steps.append(f"mount -o remount,bind,ro {_INSIDE}")
-        return _entering(steps, ["setpriv", *rights, *self._started(command, environment, folder or self.folder)])
+        return _entering(steps, ["setpriv", *rights, *self._started(command, environment)])
 
     def run_step(self, script: str, arguments: Mapping[str, str]) -> None:
         """Run a Dockerfile's `RUN`, which changes the uppermost folder, and reaches this machine's package indexes."""
         mounts = [Mount(file, file, is_read_only=True) for file in ("/etc/hosts", "/etc/resolv.conf", _TRUSTED)]
         variables = {name: os.environ[name] for name in _INSTALLERS if name in os.environ} | dict(arguments)
         below = Image(self.layers[1:])
-        steps = below._file_system(Path(self.layers[0]).parent, mounts, (), self.folder)
-        command = self._started(["sh", "-c", script], {"HOME": "/root"} | variables, self.folder)
+        steps = below._file_system(Path(self.layers[0]).parent, mounts, self.folder)
+        command = self._started(["sh", "-c", script], {"HOME": "/root"} | variables)
         assert self.user in ("root", "0:0"), f"{self.user} could not write to the image"
         subprocess.run(_entering(steps, command), stdin=subprocess.DEVNULL, check=True)
 
-    def _started(self, command: Sequence[str], environment: Mapping[str, str], folder: str) -> list[str]:
+    def _started(self, command: Sequence[str], environment: Mapping[str, str]) -> list[str]:
         variables = {"HOME": "/"} | self.environment | dict(environment)
-        return ["env", "-i", f"--chdir={folder}", *(f"{name}={value}" for name, value in variables.items()), *command]
+        settings = (f"{name}={value}" for name, value in variables.items())
+        return ["env", "-i", f"--chdir={self.folder}", *settings, *command]
 
-    def _file_system(self, changes: Path, mounts: Iterable[Mount], tmpfs: Iterable[str], folder: str) -> list[str]:
+    def _file_system(self, changes: Path, mounts: Iterable[Mount], folder: str) -> list[str]:
         """Return the shell commands that mount a container's files, with all that it changes in `changes`/files."""
         layers = f"lowerdir={':'.join(self.layers)},upperdir={changes}/files,workdir={changes}/work"
         steps = [
@@ -98,7 +92,6 @@ class Image:
             f"cd {_INSIDE}; mkdir -p .{quote(folder)}; mount -t proc proc proc; mount -t sysfs -o ro sysfs sys",
             "mount -t tmpfs -o mode=755 tmpfs dev; cp -a /dev/null /dev/zero /dev/random /dev/urandom /dev/fd dev",
             "mkdir dev/shm; mount -t tmpfs -o size=64m tmpfs dev/shm",  # Docker and Kubernetes give that much.
-            *(f"mkdir -p .{path}; mount -t tmpfs tmpfs .{path}" for path in tmpfs),
         ]
         for source, target, is_read_only in sorted(mounts, key=lambda mount: mount.target):
             inside = quote(f".{target}")

@@ -20,7 +20,7 @@ STEADY_SECONDS = 15
 """It has recovered once it has run for this long."""
 _PERIOD = datetime.timedelta(minutes=5)
 _TAIL_BYTES = 2**16
-_EXIT = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d+ \w+ exited: (\S+) .*not expected\)$", re.MULTILINE)
+_EVENT = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d+ \w+ (\w+): '?([^\s']+)(.*)$", re.MULTILINE)
 _FORGOTTEN_LOG = "Was the raft log corrupted, truncated, or lost?"
 _DAMAGED_INDEX = re.compile(r"(orderer\d\S*) .*Error opening leveldb: .*corrupted")
 _DAMAGED_BLOCKS = re.compile(r"orderer\d.*Failed getting channel \S+ ledger")
@@ -31,10 +31,8 @@ LogReader = Callable[[str], str]
 
 def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
     """Return the names of the processes that cannot start, or that have ended repeatedly and not run for long since."""
-    since = f"{datetime.datetime.now().astimezone() - _PERIOD:%Y-%m-%d %H:%M:%S}"  # supervisord logs the local time.
-    log = _tail(home.logs / "supervisord.log").rpartition("supervisord started with pid")[2]
-    exits = Counter(name for moment, name in _EXIT.findall(log) if moment >= since)
-    # Docker keeps only their number, also for a container that has been stopped since.
+    exits = _recent_crashes(home)
+    # Docker keeps only the number of crashes, also for a container that has been stopped since.
     exits.update({process.name: process.restarts or 0 for process in processes if process.state == "RUNNING"})
     return [
         process.name
@@ -42,6 +40,23 @@ def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
         if process.state in ("BACKOFF", "FATAL")
         or (exits[process.name] >= CRASHES and process.state != "STOPPED" and process.uptime_s < STEADY_SECONDS)
     ]
+
+
+def _recent_crashes(home: Home) -> Counter[str]:
+    """Count the crashes in supervisord's log, except those of a process that had recovered when it was stopped."""
+    since = datetime.datetime.now().astimezone() - _PERIOD
+    log = _tail(home.logs / "supervisord.log").rpartition("supervisord started with pid")[2]
+    crashes: Counter[str] = Counter()
+    started: dict[str, datetime.datetime] = {}
+    for stamp, event, name, detail in _EVENT.findall(log):
+        moment = datetime.datetime.fromisoformat(stamp).astimezone()  # supervisord logs the local time.
+        if event == "spawned":
+            started[name] = moment
+        elif event == "exited" and detail.endswith("not expected)") and moment >= since:
+            crashes[name] += 1
+        elif event == "stopped" and (moment - started.get(name, moment)).total_seconds() >= STEADY_SECONDS:
+            del crashes[name]
+    return crashes
 
 
 def crash_findings(home: Home, processes: Sequence[ProcessStatus], read: LogReader | None = None) -> list[Finding]:

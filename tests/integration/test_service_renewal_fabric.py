@@ -1,12 +1,11 @@
 """The service on a Fabric network whose certificates last three minutes."""
 
 import datetime
-import json
 
 import pytest
 from cryptography import x509
 from fabric_programs import needs_fabric
-from standing import ENTRY, assign, await_end, booted, create, metrics, own_site, prepare, problems, run
+from standing import ENTRY, assign, await_end, booted, create, metrics, own_site, prepare, problems
 from waiting import wait_for
 
 from fabric_fl import network
@@ -46,7 +45,7 @@ def test_the_service_renews_what_has_expired_while_it_was_off_and_restarts_its_j
         wait_for(lambda: (site.logs / "renewal.log").read_text().count("Renewed") > 1, 120)
         await_end(first, "year")
         wait_for(lambda: not problems(site), 90)
-        scraped = metrics(port)
-        assert scraped['ledger_blockchain_height{channel="fl",node="peer0-org2"}'] > 5
-        assert scraped['consensus_etcdraft_cluster_size{channel="fl",node="orderer1"}'] == 1
-        assert json.loads(run(site.root.parent, "network", "status", "--format", "json"))["jobs"] == []
+        # The next renewal can restart a node at any moment.
+        wait_for(lambda: metrics(port).get('ledger_blockchain_height{channel="fl",node="peer0-org2"}', 0) > 5, 90)
+        wait_for(lambda: metrics(port).get('consensus_etcdraft_cluster_size{channel="fl",node="orderer1"}') == 1, 90)
+        assert network.status(site.root).jobs == []

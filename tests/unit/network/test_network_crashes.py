@@ -57,12 +57,21 @@ def test_a_process_that_has_run_for_15_seconds_or_was_stopped_no_longer_counts(h
     assert crashing(home, peer(uptime_s=15)) == crashing(home, peer("STOPPED", 0)) == []
 
 
+@pytest.mark.parametrize(("ran_s", "names"), [(14, ["peer"]), (15, [])])
+def test_a_restart_does_not_bring_back_the_crashes_from_which_a_process_had_recovered(home, ran_s, names):
+    spawned, stopped = "INFO spawned: 'peer' with pid 7", "INFO stopped: peer (exit status 0)"
+    log(home, (60, CRASH), (50, CRASH), (40, CRASH), (3 + ran_s, spawned), (3, stopped), (3, spawned))
+
+    assert crashing(home, peer()) == names
+
+
 def test_a_container_keeps_crashing_if_docker_has_just_restarted_it_for_the_third_time(home):
-    def container(restarts, uptime_s):
-        return [ProcessStatus("peer", "RUNNING", 7, uptime_s, "", restarts)]
+    def container(restarts, uptime_s, state="RUNNING"):
+        return [ProcessStatus("peer", state, 7, uptime_s, "", restarts)]
 
     assert crashing(home, container(3, 14)) == ["peer"]
     assert crashing(home, container(2, 14)) == crashing(home, container(3, 15)) == []
+    assert crashing(home, container(3, 0, "EXITED")) == []
 
 
 def test_a_process_that_cannot_start_counts_without_any_log(home):

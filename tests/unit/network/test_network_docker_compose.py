@@ -17,7 +17,6 @@ from docker_programs import put_on_path
 
 from fabric_fl import __version__, network
 from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, NotReadyError, Plan, Versions
-from fabric_fl.network.crashes import crashing
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.docker.compose import Compose
@@ -28,7 +27,6 @@ from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.plan import load, resolve_ports, save
-from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.store.store_profile import write_store_profiles
 from fabric_fl.network.supervision import Supervisor
@@ -328,14 +326,6 @@ def test_container_states_are_shown_like_native_process_states(home, programs, d
         "orderer1 keeps crashing: panic: no such directory",
         "ca-org1 runs, but fails its health check",
     ]
-
-
-def test_a_stopped_container_does_not_keep_crashing_although_it_once_did(home):
-    def crashing_as(state):
-        return crashing(home, [ProcessStatus("orderer1", state, 0, 0, "", restarts=3)])
-
-    assert crashing_as("RUNNING") == ["orderer1"]
-    assert crashing_as("EXITED") == []
 
 
 def test_down_removes_a_deleted_folders_containers_although_the_folder_exists_again(

@@ -22,6 +22,7 @@ import sys
 import tempfile
 import xml.etree.ElementTree as ET
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -178,8 +179,11 @@ def described(before: tuple[str, str], checks: list[dict], tested: dict[str, str
 def suite(name: str, environment: dict[str, str], arguments: list[str], report: Path) -> list[dict]:
     """Run pytest and return a record for each test."""
     command = [sys.executable, "-m", "pytest", "-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *arguments]
-    done = subprocess.run(command, cwd=ROOT, env={**os.environ, **environment}, check=False)
-    if done.returncode not in (0, 1):  # The report of an interrupted run lacks the tests that it has not reached.
+    with subprocess.Popen(command, cwd=ROOT, env={**os.environ, **environment}) as pytest:
+        while pytest.poll() is None:
+            with suppress(KeyboardInterrupt):  # Ctrl-C reaches pytest too, which must still remove what it has started.
+                pytest.wait()
+    if pytest.returncode not in (0, 1):  # The report of an interrupted run lacks the tests that it has not reached.
         sys.exit(f"{name}: pytest did not finish, so this is not recorded.")
     return [read(name, case) for case in ET.parse(report).iter("testcase")]
 

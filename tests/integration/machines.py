@@ -17,7 +17,19 @@ from pathlib import Path
 
 _TOOLS = ("ip", "mount", "nsenter", "unshare")
 _SBIN = {"PATH": f"{os.environ.get('PATH', '')}:/usr/sbin:/sbin"}
-_KEEP = "import sys; sys.stdin.read()"  # It ends with the test, even if that is killed.
+# Its input ends with the test, even if that is killed. It then ends what still runs in its namespace.
+_KEEP = """
+import contextlib, os, signal, sys
+sys.stdin.read()
+own, has_found = os.readlink("/proc/self/ns/net"), True
+while has_found:
+    has_found = False
+    for pid in {int(name) for name in os.listdir("/proc") if name.isdigit()} - {os.getpid()}:
+        with contextlib.suppress(OSError):
+            if os.readlink(f"/proc/{pid}/ns/net") == own:
+                os.kill(pid, signal.SIGKILL)
+                has_found = True
+"""
 
 
 class Machine:
@@ -136,7 +148,7 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
 
     def namespace() -> int:
         command = ["unshare", "--net", "--mount", sys.executable, "-c", _KEEP]
-        keeper = subprocess.Popen(command, env=_SBIN, stdin=subprocess.PIPE)
+        keeper = subprocess.Popen(command, env=_SBIN, stdin=subprocess.PIPE, start_new_session=True)
         keepers.append(keeper)
         own = Path("/proc/self/ns/net").readlink()
         deadline = time.monotonic() + 60
@@ -173,10 +185,9 @@ def machines(root: Path, names: Sequence[str]) -> Iterator[list[Machine]]:
         yield made
     finally:
         for keeper in keepers:
-            keeper.kill()
-        for keeper in keepers:
             with suppress(subprocess.TimeoutExpired):
                 keeper.communicate(timeout=60)
+            keeper.kill()
 
 
 def _inside(keeper: int, script: str) -> None:

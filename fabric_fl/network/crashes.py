@@ -15,7 +15,7 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.program import ProcessStatus
 
 CRASHES = 3
-"""A process keeps crashing once it has ended this many times within five minutes; Docker counts since `up`."""
+"""A process keeps crashing once it has ended this many times; without Docker, within five minutes."""
 STEADY_SECONDS = 15
 """It has recovered once it has run for this long."""
 _PERIOD = datetime.timedelta(minutes=5)

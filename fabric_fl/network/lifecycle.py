@@ -9,7 +9,7 @@ import re
 import shutil
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -22,7 +22,7 @@ from fabric_fl.network.doctor.certificates import check_certificates
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.service import check_unit
 from fabric_fl.network.engine import choose_engine, find_program, remember_programs
-from fabric_fl.network.errors import ConsortiumError, NotReadyError, PortTakenError
+from fabric_fl.network.errors import ConsortiumError, DockerError, NotReadyError, PortTakenError
 from fabric_fl.network.participantfile import write_participant_files
 from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
@@ -289,20 +289,22 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
         Whether any of the network's processes was running.
     """
     place = Home.at(home)
-    # A deleted directory may have left containers, also if it now has a network without Docker.
-    may_have_abandoned = os.environ.get("FABRIC_RUNTIME") == "docker" and not place.compose_file.exists()
+    is_docker_requested = os.environ.get("FABRIC_RUNTIME") == "docker"
     if not place.root.exists():  # The directory was deleted, but the network's processes may still be running.
         ran = bool(orphans.find(place))
         orphans.end(place, grace_s=STOP_SECONDS)
-    else:
-        with place.locked():
-            supervisor = runner_of(place)
-            ran = supervisor.is_running() or bool(orphans.find(place))
-            supervisor.shutdown()
-            # delete the directory only if `up` created a network in it
-            if wipe and place.record.exists():
-                shutil.rmtree(place.root)
-    return (may_have_abandoned and _remove_abandoned_containers(place)) or ran
+        return (is_docker_requested and _remove_abandoned_containers(place)) or ran
+    with place.locked():
+        supervisor = runner_of(place)
+        ran = supervisor.is_running() or bool(orphans.find(place))
+        supervisor.shutdown()
+        if is_docker_requested and not place.compose_file.exists():  # An earlier directory may have left containers.
+            with suppress(DockerError):  # The present network does not need Docker.
+                ran |= _remove_abandoned_containers(place)
+        # delete the directory only if `up` created a network in it
+        if wipe and place.record.exists():
+            shutil.rmtree(place.root)
+    return ran
 
 
 def status(home: str | Path = ".network") -> NetworkStatus:

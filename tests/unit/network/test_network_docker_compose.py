@@ -340,6 +340,8 @@ def test_down_removes_a_deleted_folders_containers_although_the_folder_exists_ag
 
     assert network.down(home.root) is True
     assert not runner.is_running()
+    docker.mark("silent")
+    assert network.down(home.root) is False
 
 
 def test_logs_use_docker_compose_and_reject_an_unknown_name(home, programs, docker):

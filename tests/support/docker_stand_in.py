@@ -25,9 +25,9 @@ def main(arguments):
         case ["version", *_]:
             print(read("version", "1.41 20.10.24+dfsg1"))
         case ["image", "inspect", image]:
-            if image not in read("images").split():
-                sys.exit(f"Error response from daemon: No such image: {image}")
-            print(json.dumps([{"Config": {"Labels": json.loads(read("labels", "null"))}}]))
+            sys.exit(None if image in read("images").split() else f"Error response from daemon: No such image: {image}")
+        case ["image", "inspect", "--format", _, _]:
+            print(json.dumps({"Labels": json.loads(read("labels", "null"))}))
         case ["pull", *_, image] | ["tag", _, image] | ["build", *_, "--tag", image, _]:
             (PLACE / "images").write_text(f"{read('images')}\n{image}")
         case ["ps", *_]:

@@ -127,8 +127,8 @@ class Docker:
 
     def labels(self, image: str) -> dict[str, str]:
         """Return the labels of an image that is present on this machine."""
-        (found,) = json.loads(self.run("image", "inspect", image))
-        return found["Config"].get("Labels") or {}
+        settings = json.loads(self.run("image", "inspect", "--format", "{{json .Config}}", image) or "{}")
+        return settings.get("Labels") or {}
 
 
 def _lines(output: str) -> list[str]:

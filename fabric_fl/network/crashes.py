@@ -15,7 +15,7 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.program import ProcessStatus
 
 CRASHES = 3
-"""A process keeps crashing once it has ended this many times; without Docker, within five minutes."""
+"""A process keeps crashing once it has ended this many times within five minutes. A container has no time limit."""
 STEADY_SECONDS = 15
 """It has recovered once it has run for this long."""
 _PERIOD = datetime.timedelta(minutes=5)
@@ -32,7 +32,7 @@ LogReader = Callable[[str], str]
 def crashing(home: Home, processes: Sequence[ProcessStatus]) -> list[str]:
     """Return the names of the processes that cannot start, or that have ended repeatedly and not run for long since."""
     exits = _recent_crashes(home)
-    # Docker keeps only the number of crashes, also for a container that has been stopped since.
+    # Docker still reports a stopped container's earlier restarts, so only those of running containers count.
     exits.update({process.name: process.restarts or 0 for process in processes if process.state == "RUNNING"})
     return [
         process.name

@@ -298,7 +298,7 @@ def down(home: str | Path = ".network", *, wipe: bool = False) -> bool:
         supervisor = runner_of(place)
         ran = supervisor.is_running() or bool(orphans.find(place))
         supervisor.shutdown()
-        if is_docker_requested and not place.compose_file.exists():  # An earlier directory may have left containers.
+        if is_docker_requested and not place.compose_file.exists():  # Containers of a deleted network may remain.
             with suppress(DockerError):  # The present network does not need Docker.
                 ran |= _remove_abandoned_containers(place)
         # delete the directory only if `up` created a network in it

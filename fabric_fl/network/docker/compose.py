@@ -89,7 +89,7 @@ class Compose:
                 self._docker.run("pull", "--quiet", container.image, seconds=_IMAGE_SECONDS)
 
     def _has_image(self, container: Container) -> bool:
-        """Return whether a container's image is here and current, after giving its tag to one that can replace it."""
+        """Return whether a container's image is here and up to date. If only its substitute is, that gets its tag."""
         if self._docker.has_image(container.image):
             libraries = container.recipe.libraries if container.recipe is not None else ""
             # An image without the label was built by hand, perhaps because this machine cannot build it.

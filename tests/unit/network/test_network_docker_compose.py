@@ -8,7 +8,6 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
-from unittest.mock import ANY
 
 import check_jsonschema
 import pytest
@@ -186,9 +185,11 @@ def test_images_are_looked_for_then_pulled_or_built_once(home, programs, docker)
     looked = [["image", "inspect", image] for image in wanted]
     pulled = [["pull", "--quiet", image] for image in wanted]
     own = ["image", "inspect", chaincode_image()]
-    built = ["build", "--file", str(ROOT / "chaincode" / "Dockerfile"), ANY, "--tag", chaincode_image(), str(ROOT)]
+    libraries = next(each for each in programs if each.name == "fl-org1").container.recipe.libraries
+    label = f"--label=fabric-fl.libraries={libraries}"
+    built = ["build", "--file", str(ROOT / "chaincode" / "Dockerfile"), label, "--tag", chaincode_image(), str(ROOT)]
     assert calls[2:] == [*looked, own, *pulled, built]
-    assert {call[0] for call in docker.calls()[len(calls) :]} == {"image"}
+    assert [call[0] for call in docker.calls()[len(calls) :]] == ["image"] * 5  # The fifth reads the label.
     assert len(told) == 4
 
 

@@ -163,7 +163,7 @@ def test_the_compatibility_check_detects_breaking_changes():
 
 
 def test_changed_rules_have_a_later_release_than_the_last_released_ones():
-    released, digest = (0, 5, 0), "dfe2c7d392808b889a2efea95ea5486aa33477fc38921295d7466cdac40b03f9"
+    released, digest = (0, 6, 0), "2cff06cbf9cf00638fdb6604a89614ea85eb7df529a9ce0497d2258aa8f89423"
     now, package = (tuple(map(int, text.split("."))) for text in (RELEASE, importlib.metadata.version("fabric-fl")))
 
     assert released <= now <= package

@@ -51,6 +51,7 @@ def checkout(tmp_path):
     files = {".gitignore": "build\n__pycache__\n.*_cache", "pytest.ini": "[pytest]", "notes.txt": "", "make": MAKE}
     for name, text in (files | {f"test_{letter}.py": TEST for letter in "abc"}).items():
         (tmp_path / name).write_text(text)
+    (tmp_path / ".ci/install").write_text("#!/bin/sh\ntouch build/installed\n")
     (tmp_path / "make").chmod(0o755)
     (tmp_path / "build").mkdir()
     for command in ("init", "add .", "-c user.name=Test -c user.email=test@example.org commit -m first"):
@@ -154,6 +155,32 @@ def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout
         "make test-rest PART=2 has failed; its output is in build/ci/test-rest_PART=2.log",
         "  FAILED a test of test-rest PART=2",
     ]
+
+
+def test_programs_are_installed_only_in_ci(checkout):
+    run_ci(checkout)
+    assert not (checkout / "build/installed").exists()
+
+    run_ci(checkout, CI="true")
+    assert (checkout / "build/installed").exists()
+
+
+def test_ci_installs_only_the_missing_programs_and_names_them_if_it_cannot(tmp_path):
+    def install_after_adding(*programs):
+        for name in programs:
+            (tmp_path / name).write_text('#!/bin/sh\necho "$*"\n')
+            (tmp_path / name).chmod(0o755)
+        return subprocess.run(
+            [ROOT / ".ci/install"], env={"PATH": tmp_path}, capture_output=True, text=True, check=False
+        )
+
+    failed = install_after_adding("npm")
+    assert failed.returncode == 1
+    assert "The tests need chromium nodejs," in failed.stderr
+    done = install_after_adding("apt-get")
+    assert (done.returncode, done.stdout.split()[-2:]) == (0, ["chromium", "nodejs"])
+    done = install_after_adding("chromium", "node")
+    assert (done.returncode, done.stdout) == (0, "")
 
 
 def test_outside_ci_the_run_continues_until_every_part_has_passed(checkout):

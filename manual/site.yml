@@ -94,6 +94,7 @@ nav:
       - pay.md
       - What leaves, and who can read it: privacy.md
       - privacy-details.md
+      - files/SECURITY.md
       - large-models.md
       - results.md
       - Measurements: measured.md

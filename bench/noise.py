@@ -159,7 +159,7 @@ def main() -> None:
     }
     models = {"numpy, 16 hidden units": (describe_mlp([x.shape[1], 16, 1], seed=0), NumpyTrainer((x, y)), 20)}
     for name, described in networks.items():
-        models[f"Keras, {name}"] = (described, TFFTrainer((x, y), path="in-process"), 5)
+        models[f"Keras, {name}"] = (described, TFFTrainer((x, y)), 5)
     print("\n| model | processor time with noise, by that without |\n|---|--:|")
     for name, (described, trainer, times) in models.items():
         kind, architecture, loss = described.kind, described.architecture, described.loss

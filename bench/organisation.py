@@ -29,7 +29,7 @@ def main() -> None:
     steps: list[tuple[str, int, float]] = []
     data, holdout = examples(index, EXAMPLES), examples(100 + index, HOLDOUT)
     # With SGD, this path equals TFF's own round up to quantisation; see tests/integration/test_tff_parity.py.
-    trainer = TFFTrainer(data, holdout=holdout, path="in-process")
+    trainer = TFFTrainer(data, holdout=holdout)
     libraries()
 
     def note(step: str, _task: str, number: int) -> None:

@@ -277,6 +277,7 @@ MOVED = {
     "fabric_fl.learning.sums_trainer": "fabric_fl.analyses.jobs.trainer",
     "fabric_fl.learning.tables": "fabric_fl.tabular.local_table",
     "fabric_fl.learning.tff.data": "fabric_fl.learning.tff.clients",
+    "fabric_fl.learning.tff.executor": "fabric_fl.learning.tff.computation",
     "fabric_fl.learning.tff.interface": "fabric_fl.learning.tff.io_spec",
     "fabric_fl.learning.tff.objects": "fabric_fl.learning.tff.unwrap",
     "fabric_fl.learning.tff.postponed": "fabric_fl.learning.tff.lazy_import",

@@ -1,4 +1,4 @@
-"""Private scratch folders for training, whose files contain patient records and the unmasked update."""
+"""Private scratch folders for training, whose files contain patient records."""
 
 from __future__ import annotations
 

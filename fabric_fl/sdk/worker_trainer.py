@@ -114,11 +114,6 @@ class _Copy:
         self._settings = Settings()  # This comes first, so that the trainer's model is rebuilt with them.
         self._trainer = trainer
 
-    def __setstate__(self, state: dict[str, Any]) -> None:
-        vars(self).update(state)
-        if (take_turns := getattr(self._trainer, "take_turns", None)) is not None:
-            take_turns()
-
     def run(self, factories: Collection[str], method: str, arguments: Sequence[Any], keywords: dict[str, Any]) -> Any:
         turn_off_autotuning()  # Before each call, because the user's code can import Keras at any time.
         try:

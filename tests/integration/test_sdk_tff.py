@@ -2,11 +2,11 @@
 
 import numpy as np
 import pytest
+from tff_program import isolated_executor
 from tff_tasks import FEATURES, data, keras_model
 
 import fabric_fl as fl
 from fabric_fl.learning import ModelError
-from fabric_fl.learning.tff import executor_process
 from fabric_fl.learning.tff.runtime import libraries
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.taskfile import TaskFileError
@@ -145,12 +145,11 @@ def test_a_task_gives_the_weights_of_tffs_own_federated_averaging(tf, tff):
         x = arrays["North"][0]
         answers = network["South"].predict(result.committed, x)
     process = tff.learning.algorithms.build_weighted_fed_avg(model_fn, *optimizers.values())
-    with executor_process.execution():
+    with isolated_executor():
         state = process.set_model_weights(process.initialize(), tff.learning.models.ModelWeights(first, []))
         for _ in range(3):
             state = process.next(state, [dataset.repeat(2) for dataset in datasets.values()]).state
         expected = process.get_model_weights(state).trainable
-    executor_process.end()
 
     assert isinstance(result.model, tf.keras.Model)
     for ours, theirs in zip(result.model.get_weights(), expected, strict=True):

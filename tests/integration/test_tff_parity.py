@@ -19,10 +19,15 @@ from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.model import OPTIMIZERS, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries
 
-pytestmark = pytest.mark.tff
+pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]
 
 PATHS = ("in-process", "executor")
 F, BOUND = 24, 2**31 - 1
+
+
+def tolerance(optimizer):
+    """Return the difference of a weight that docs/tff.md allows. TFF's executor has another build of TensorFlow."""
+    return 1e-6 if optimizer in ("sgd", "sgdm") else 1e-5
 
 
 def committed_model(tmp_path, task, description, trainers):
@@ -82,19 +87,20 @@ def assert_training_moved_the_weights(weights, description):
     assert max(moved) > 0.01
 
 
-# Adam's first steps are the gradients' signs, so to speak: it shows every bit in which two builds of TensorFlow differ,
-# and TFF's executor is another build than the one that is imported. By client work both sides run in that executor.
-@pytest.mark.parametrize(("path", "optimizer"), [("in-process", "sgd"), ("executor", "adam")])
-def test_a_round_of_three_organisations_equals_tffs(tmp_path, path, optimizer):
+@pytest.mark.parametrize("optimizer", OPTIMIZERS)
+def test_a_round_of_three_organisations_equals_tffs(tmp_path, optimizer):
     description = describe_keras_model(keras_model(), "binary_crossentropy")
     task = task_of(description, optimizer=optimizer, learning_rate="0.05")
     sizes = {"Org1MSP": 50, "Org2MSP": 23, "Org3MSP": 8}  # sizes that no batch size divides
     held = {name: data(count, seed=count) for name, count in sizes.items()}
-    trainers = {name: TFFTrainer(pair, path=path) for name, pair in held.items()}
+    trainers = {name: TFFTrainer(pair) for name, pair in held.items()}
     weights = committed_model(tmp_path, task, description, trainers)
     clients = [(name, "client", Examples.of(pair)) for name, pair in held.items()]
     expected = model_of_tff(task, description, clients)
-    assert_within_a_quantisation_step_and_four_ulp(weights, expected)
+    for ours, theirs in zip(weights, expected, strict=True):
+        np.testing.assert_allclose(ours, theirs, rtol=0, atol=tolerance(optimizer))
+    if optimizer == "sgd":
+        assert_within_a_quantisation_step_and_four_ulp(weights, expected)
     assert_training_moved_the_weights(weights, description)
 
 
@@ -132,23 +138,22 @@ def update_of_client_work(task, description, pair, seed):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("optimizer", OPTIMIZERS if SOAKING else ("sgd", "adam", "adagrad"))  # whose loop is another
-def test_an_update_is_that_of_tffs_client_work_bit_by_bit(optimizer, record_property):
+@pytest.mark.parametrize("optimizer", OPTIMIZERS if SOAKING else ("sgd", "adam", "adagrad"))
+def test_an_update_is_that_of_tffs_client_work(optimizer, record_property):
     record_property("count", 1)
     description = describe_keras_model(keras_model(), "binary_crossentropy")
     task = task_of(description, optimizer=optimizer)
     ours = TFFTrainer(data()).train(task, description.initial, 7).delta
     for mine, theirs in zip(ours.arrays(), update_of_client_work(task, description, data(), 7), strict=True):
-        np.testing.assert_array_equal(mine, theirs)
+        np.testing.assert_allclose(mine, theirs, rtol=0, atol=tolerance(optimizer))
     assert np.abs(ours.flat()).max() > 0.01
 
 
 @pytest.mark.parametrize("optimizer", ["adam", "yogi"])
-def test_every_optimizer_trains_in_process_as_in_tffs_executor(optimizer):
+def test_both_values_of_path_give_the_same_update(optimizer):
     description = describe_keras_model(keras_model(), "binary_crossentropy")
     task = task_of(description, optimizer=optimizer)
     here, there = (TFFTrainer(data(), path=path).train(task, description.initial, 1) for path in PATHS)
-    # A thousandth of a step: some hundred times what the two builds' rounding was seen to amount to.
-    np.testing.assert_allclose(here.delta.flat(), there.delta.flat(), rtol=0, atol=1e-3 * float(task.learning_rate))
+    np.testing.assert_array_equal(here.delta.flat(), there.delta.flat())
     assert np.abs(here.delta.flat()).max() > 0.05
     assert here.num_examples == there.num_examples

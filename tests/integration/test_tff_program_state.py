@@ -35,6 +35,8 @@ from fl_chaincode.records import Task
 for task, (model, digest, size), (state, state_digest, state_size), folder in json.load(sys.stdin):
     read = read_model(Path(model), digest, size), read_state(Path(state), state_digest, state_size)
     save_program_state(Path(folder), Task.from_json(task), 7, *read)
+import psutil
+assert not psutil.Process().children(), "the export has started TFF's executor"
 os._exit(0)
 """
 

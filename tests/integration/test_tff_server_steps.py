@@ -28,7 +28,7 @@ from fabric_fl.aggregation import (
 )
 from fabric_fl.learning.tff.runtime import libraries
 
-pytestmark = pytest.mark.tff
+pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]
 
 # An epsilon whose place (below the root in TFF's Adagrad, beside it in the paper) shows far above what float32 rounds.
 SPECS = {step: {"step": step} | numbers for step, numbers in STEPS.items()}

@@ -28,7 +28,7 @@ from fabric_fl.learning import build_keras_model
 from fabric_fl.learning.models.export import learning_process, learning_process_state, to_keras
 from fl_chaincode.records import Task
 
-pytestmark = pytest.mark.tff
+pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]
 
 PAGE = (Path(__file__).parents[2] / "docs" / "tff.md").read_text()
 (PROGRAM,) = re.findall(r"^```python\n(from fabric_fl.learning.models.export.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

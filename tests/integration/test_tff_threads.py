@@ -10,7 +10,7 @@ from tff_tasks import FEATURES, data, keras_model, task_of
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.learning import TFFTrainer, describe_keras_model
-from fabric_fl.learning.tff import executor, executor_process, in_process
+from fabric_fl.learning.tff import evaluator, in_process
 from fabric_fl.learning.tff.runtime import libraries, trace_function
 
 pytestmark = pytest.mark.tff
@@ -68,7 +68,7 @@ def test_trainers_of_one_task_trace_it_once_and_get_what_each_gets_alone(monkeyp
         alone.append(work(new_trainer(number), number))
         gc.collect()  # The next trainer builds its own model.
     traced = []
-    for module in (executor, in_process):
+    for module in (evaluator, in_process):
         monkeypatch.setattr(module, "trace_function", lambda *given: traced.append(0) or trace_function(*given))
     with ThreadPoolExecutor(3) as pool:
         together = list(pool.map(work, [new_trainer(number) for number in range(3)], range(3)))
@@ -95,20 +95,21 @@ def test_trainers_that_share_a_model_keep_their_own_class_weights_and_train_its_
             np.testing.assert_allclose(delta, before - after, atol=1e-6)
 
 
-def test_trainers_go_on_together_after_the_executor_was_ended():
-    described = describe_keras_model(model(3), "binary_crossentropy")
-    task, trainers, barrier = task_of(described), [TFFTrainer(data()) for _ in range(4)], Barrier(4)
+def test_trainers_that_share_a_computation_keep_their_own_dropout_and_correction_while_others_close():
+    described = describe_keras_model(model(8, libraries().tf.keras.layers.Dropout(0.5)), "binary_crossentropy")
+    task, initial = task_of(described, algorithm="scaffold", epochs=20), described.initial
+    trainers = [TFFTrainer(data(400)) for _ in range(4)]
 
-    def train(trainer):
-        barrier.wait()
-        return trainer.train(task, described.initial, 1).delta.flat().tobytes()
+    def train(number):
+        correction = initial.layout.split(np.full_like(initial.tensors.flat(), 0.01 * (number // 2)))
+        return trainers[number].train(task.for_round(1, correction), initial, number % 2).delta.flat().tobytes()
 
-    updates = set()
+    in_turn = [train(number) for number in range(4)]
+    assert len(set(in_turn)) == 4
     with ThreadPoolExecutor(4) as pool:
-        for _ in range(2):
-            updates |= set(pool.map(train, trainers))
-            executor_process.end()
-    assert len(updates) == 1
+        for closing in trainers:
+            closing.close()
+            assert list(pool.map(train, range(4))) == in_turn
 
 
 @pytest.mark.parametrize("layers", [(), ("Dropout",)])

@@ -1,6 +1,5 @@
 """TFFTrainer: describing Keras models, reproducible training, evaluation and input checks."""
 
-import gc
 import hashlib
 import os
 import signal
@@ -12,6 +11,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import numpy as np
+import psutil
 import pytest
 import waiting
 from tff_tasks import FEATURES, data, keras_model, task_of
@@ -29,7 +29,7 @@ from fabric_fl.learning import (
 )
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.tff.client_update import descend
-from fabric_fl.learning.tff.runtime import WORKER, libraries
+from fabric_fl.learning.tff.runtime import libraries
 from fabric_fl.tabular.benefit.comparison import compare
 from fabric_fl.tabular.benefit.local_baseline import local_trainer
 
@@ -43,7 +43,7 @@ def description():
 
 @pytest.fixture(scope="module")
 def shared_trainer():
-    """A trainer on TFF's executor. Each new one would trace the model again, which takes most of these tests' time."""
+    """A trainer that keeps its traced model. Otherwise each test would trace it, which takes most of the time."""
     trainer = TFFTrainer(data(), holdout=data(10))
     yield trainer
     trainer.close()
@@ -134,11 +134,9 @@ def test_training_with_dropout_repeats_bit_by_bit(description):
 
 SCRIPT = """
 import os, signal, sys
-from pathlib import Path
 from threading import Thread
 sys.path[:0] = sys.argv[1:]
 from test_tff_trainer import *
-from fabric_fl.learning.tff import runtime as tff_runtime
 description = describe_keras_model(keras_model(), "binary_crossentropy")
 def trains():
     print(digest_of(TFFTrainer(data()).train(task_of(description), description.initial, 7)))
@@ -147,8 +145,7 @@ thread.start()
 thread.join()
 from tensorflow.python.util import _pywrap_util_port
 print("oneDNN", _pywrap_util_port.IsMklEnabled())
-for pid in tff_runtime._children():
-    print(pid, Path(f"/proc/{pid}/comm").read_text().strip(), flush=True)
+print("children", psutil.Process().children(), flush=True)
 os.kill(os.getpid(), signal.SIGKILL)
 """
 
@@ -168,11 +165,7 @@ def test_a_killed_process_has_trained_to_the_same_bytes_and_leaves_nothing_behin
         # ends when nobody holds its output open any more
         done = subprocess.run(command, capture_output=True, text=True, env=behind, timeout=150, check=False)
     assert done.returncode == -signal.SIGKILL, done.stderr
-    lines = done.stdout.splitlines()
-    assert lines[:2] == [expected, "oneDNN True"]
-    pid, name = lines[2].split()
-    assert name == "worker_binary"
-    waiting.wait_for(lambda: not Path(f"/proc/{pid}").exists(), 20)
+    assert done.stdout.splitlines() == [expected, "oneDNN True", "children []"]
 
 
 def pairs():
@@ -318,29 +311,24 @@ def test_memory_is_kept_while_a_task_is_trained_in_process(description, kept_mem
     assert kept_memory == ["hold", "release", "hold", "release"]
 
 
-def test_the_executor_keeps_no_memory_and_removes_its_files_with_the_next_task_and_on_close(
-    description, tmp_path, monkeypatch, kept_memory
-):
+def test_training_on_arrays_writes_no_file(description, tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
-
-    def folders():
-        return set(tmp_path.glob("fabric-fl-training-*"))
-
     trainer = TFFTrainer(data(), path="executor")
-    gc.disable()  # it finds what nobody needs at some time or other
-    try:
-        trainer.train(task_of(description), description.initial, 1)
-        first = folders()
-        trainer.train(task_of(description, batch_size=5), description.initial, 1)
-        second = folders()
-        trainer.close()
-    finally:
-        gc.enable()
+    trainer.keep_in(tmp_path / "private")
 
-    assert len(first) == len(second) == 1
-    assert first != second
-    assert folders() == set()
-    assert kept_memory == []
+    trainer.train(task_of(description), description.initial, 1)
+
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_a_large_models_steps_in_place_give_the_bits_of_tffs_optimizer(monkeypatch):
+    described = describe_keras_model(keras_model(libraries().tf.keras.layers.Dense(13_000)), "binary_crossentropy")
+    in_place = TFFTrainer(data()).train(task_of(described), described.initial, 1)
+
+    monkeypatch.setattr("fabric_fl.learning.tff.client_update._IN_PLACE_WEIGHTS", 10**6)
+    traced_anew = task_of(described, max_examples=999)
+
+    assert digest_of(TFFTrainer(data()).train(traced_anew, described.initial, 1)) == digest_of(in_place)
 
 
 def test_the_gradient_of_a_holdout_is_that_of_finite_differences():
@@ -368,19 +356,15 @@ def test_the_gradient_of_a_holdout_is_that_of_finite_differences():
 
 
 def test_a_local_comparison_model_is_trained_without_another_process(description, shared_trainer):
-    def workers():
-        children = [pid for file in Path("/proc/self/task").glob("*/children") for pid in file.read_text().split()]
-        return [pid for pid in children if Path(f"/proc/{pid}/comm").read_text().strip() == WORKER]
-
     task = task_of(description)
     update = shared_trainer.train(task, description.initial, 1).delta
-    running = workers()
+    before = set(psutil.Process().children())
     own = local_trainer("keras", data(), data(20, seed=9))
     alone = own.train(task, description.initial, 1).delta
+    started = set(psutil.Process().children()) - before
     own.close()
 
-    assert running
-    assert workers() == running  # what the other trainer goes on with
+    assert not started
     for name in update:
         assert np.allclose(alone[name], update[name], atol=1e-6)
 

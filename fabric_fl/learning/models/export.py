@@ -28,6 +28,7 @@ from fabric_fl.learning.keras.convert import portable_config
 from fabric_fl.learning.keras.model import build_keras_3_model, has_keras_3, keras_3
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.registry import part_of
+from fabric_fl.learning.tff.computation import initial_state
 from fabric_fl.learning.tff.io_spec import Interface
 from fabric_fl.learning.tff.model import KIND, LOSS_CLASSES, build_keras_model, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries, tensorflow
@@ -166,7 +167,7 @@ def learning_process_state(task: Task, process: Any, model: ModelBlob, state: St
         state: The server optimizer's state; None before the first round.
     """
     learning = libraries().tff.learning
-    initial = process.initialize()
+    initial = initial_state(process)
     flags = _trainable_flags(task)
     finalizer = dict(initial.finalizer)
     slots = _initial_server_state(task, model) if state is None else state.slots

@@ -1,13 +1,14 @@
 """The local training loop of TensorFlow Federated (TFF), which the caller traces into a TensorFlow graph.
 
-Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`, so that
-both give bit-identical updates on the same build of TensorFlow. Unlike TFF, and like Keras, this loop applies the
-constraints of weights.
+Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`. Unlike
+TFF, and like Keras, this loop applies masks and the constraints of weights.
 """
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import warnings
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -16,13 +17,11 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.tff.io_spec import Streamed
 from fabric_fl.learning.tff.model import as_tff_model, make_loss, make_optimizer
-from fabric_fl.learning.tff.runtime import loop, tensorflow, without_autograph
+from fabric_fl.learning.tff.runtime import loop, tensorflow
 from fabric_fl.learning.trainer import TrainingTask
-from fl_chaincode.specification import SCAFFOLD
 
-# These optimizers divide by a square root. In a `tf.while_loop`, TensorFlow multiplies by the reciprocal instead, which
-# rounds differently. So their steps run in `Dataset.reduce`, as in TFF.
-_DIVIDE_BY_A_ROOT = frozenset({"adagrad"})
+_IN_PLACE_WEIGHTS = 100_000
+"""In a larger model, `descend` saves up to a tenth of the time that TFF's plain SGD takes."""
 
 
 class Batches(NamedTuple):
@@ -55,11 +54,24 @@ class Reader:
 
     def __init__(self, spec: Sequence[Any]) -> None:
         self._spec = spec
-        self.source: Streamed | None = None
-        self.error: Exception | None = None
+        self._source: Streamed | None = None
+        self._error: Exception | None = None
+
+    @contextmanager
+    def reading(self, source: Any) -> Iterator[None]:
+        """Read from these `Streamed` examples during the block, and re-raise any error in reading."""
+        self._source, self._error = source, None
+        try:
+            yield
+        except tensorflow().errors.OpError:
+            if self._error is None:
+                raise
+            raise self._error from None
+        finally:
+            self._source = None  # TensorFlow keeps the reader with what it has compiled.
 
     def batch(self, chosen: Any) -> tuple[Any, ...]:
-        """Return symbolic tensors that load the examples at the indices `chosen` from `source` when the graph runs."""
+        """Return symbolic tensors that load the examples at the indices `chosen` when the graph runs."""
         tf = tensorflow()
         parts = tf.numpy_function(self._read_examples, [chosen], [part.dtype for part in self._spec])
         for part, spec in zip(parts, self._spec, strict=True):
@@ -68,11 +80,11 @@ class Reader:
 
     def _read_examples(self, chosen: Array) -> list[Array]:
         """Read the streamed examples at these indices, saving any exception, which TensorFlow would hide."""
-        assert self.source is not None
+        assert self._source is not None
         try:
-            return list(self.source.read(chosen))
+            return list(self._source.read(chosen))
         except Exception as error:
-            self.error = error  # TensorFlow replaces it with an OpError.
+            self._error = error  # TensorFlow replaces it with an OpError.
             raise
 
 
@@ -84,33 +96,19 @@ class ClientUpdate:
     Args:
         keras_model: The model, whose variables the loop changes.
         task: The task, with its loss and optimizer.
-        like_tff: The model's input spec, if the results must be bit-identical to TensorFlow Federated's own client
-            training. The model then runs in separate functions, which TensorFlow optimises differently from a single
-            graph. None is faster, and lets plain SGD update the weights in place; see `descend`.
+        input_spec: Tensor specs of features and labels, for TFF's model. Without them, the loop calls Keras directly.
     """
 
-    def __init__(self, keras_model: Any, task: TrainingTask, like_tff: Any = None) -> None:
+    def __init__(self, keras_model: Any, task: TrainingTask, input_spec: Any = None) -> None:
         self.variables = list(keras_model.weights)
         self.trained = tuple(keras_model.trainable_variables)
         self.generators = _stateful_random_generators(keras_model)
         self._model = keras_model
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
-        # TFF's wrapper runs layers and adds their losses in separate functions, which breaks activity regularisers.
-        is_wrapped = like_tff is not None and not any(
-            layer.activity_regularizer for layer in keras_model._flatten_layers()
-        )
-        self._tff_model = as_tff_model(keras_model, task.loss, like_tff) if is_wrapped else None
-        for name in () if self._tff_model is None else ("forward_pass", "predict_on_batch"):
-            method = getattr(type(self._tff_model), name).python_function
-            setattr(self._tff_model, name, without_autograph(partial(method, self._tff_model)))
-        self._in_place = like_tff is None and task.optimizer == "sgd"
+        self._tff_model = None if input_spec is None else _inlined_tff_model(keras_model, task.loss, input_spec)
+        self._in_place = task.optimizer == "sgd" and keras_model.count_params() > _IN_PLACE_WEIGHTS
         self._mu = task.mu
-        # SCAFFOLD's correction of each trained weight, which the caller assigns before a round
-        self.corrections = [
-            tensorflow().Variable(tensorflow().zeros(v.shape)) for v in self.trained if task.algorithm == SCAFFOLD
-        ]
-        self._reduce = task.optimizer in _DIVIDE_BY_A_ROOT
 
     def forward(self, examples: Sequence[Any], *, training: bool) -> tuple[Any, Any]:
         """Run the Keras model on a batch; return its mean loss, including regularisation losses, and its predictions.
@@ -127,7 +125,13 @@ class ClientUpdate:
         return tensorflow().add_n([loss, *self._model.losses]), predictions
 
     def __call__(
-        self, initial: Sequence[Any], data: Sequence[Any] | Reader, batches: Batches, drawn: Any, options: Any
+        self,
+        initial: Sequence[Any],
+        data: Sequence[Any] | Reader,
+        batches: Batches,
+        drawn: Any,
+        options: Any,
+        correction: Sequence[Any] = (),
     ) -> list[Any]:
         """Return initial minus final weights, in the model's order; of weights that are not trained, zeros.
 
@@ -139,6 +143,7 @@ class ClientUpdate:
                 none.
             options: The optimizer's hyper-parameters, as tensors. If they were constants, TensorFlow would
                 precompute expressions with them, and the result would be rounded differently.
+            correction: SCAFFOLD's correction of each weight, or nothing.
         """
         tf = tensorflow()
         for variable, array in zip(self.variables, initial, strict=True):
@@ -162,8 +167,8 @@ class ClientUpdate:
                 else:
                     loss, _ = self.forward(examples, training=True)
             gradients = tuple(tape.gradient(loss, trained))
-            if self._mu or self.corrections:
-                gradients = self._corrected(gradients, initial)
+            if self._mu or correction:
+                gradients = self._corrected(gradients, initial, correction)
             if self._in_place:
                 descend(trained, gradients, state["learning_rate"])
             else:
@@ -175,44 +180,53 @@ class ClientUpdate:
                     variable.assign(variable.constraint(variable))
             return state
 
-        if self._reduce:
-            every = tf.data.Dataset.from_tensor_slices((batches.starts, batches.ends)).map(batch)
-            every.reduce((tf.constant(0, tf.int64), state), lambda s, example: (s[0] + 1, step(s[1], example)))
-        else:
-            loop(
-                tf.size(batches.starts),
-                lambda index, state: step(state, batch(batches.starts[index], batches.ends[index])),
-                state,
-            )
+        loop(
+            tf.size(batches.starts),
+            lambda index, state: step(state, batch(batches.starts[index], batches.ends[index])),
+            state,
+        )
         learnt = {id(variable) for variable in trained}
         return [
             array - variable if id(variable) in learnt else tf.zeros_like(array)
             for variable, array in zip(self.variables, initial, strict=True)
         ]
 
-    def _corrected(self, gradients: Sequence[Any], initial: Sequence[Any]) -> tuple[Any, ...]:
+    def _corrected(
+        self, gradients: Sequence[Any], initial: Sequence[Any], correction: Sequence[Any]
+    ) -> tuple[Any, ...]:
         """Return the gradients plus FedProx's proximal term, or minus SCAFFOLD's correction."""
         tf = tensorflow()
         dense = [
             tf.zeros_like(variable) if gradient is None else tf.convert_to_tensor(gradient)
             for variable, gradient in zip(self.trained, gradients, strict=True)
         ]
-        if self.corrections:
-            return tuple(gradient - correction for gradient, correction in zip(dense, self.corrections, strict=True))
-        first = {id(variable): array for variable, array in zip(self.variables, initial, strict=True)}
-        return tuple(
-            gradient + self._mu * (variable - first[id(variable)])
-            for variable, gradient in zip(self.trained, dense, strict=True)
-        )
+        place = {id(variable): index for index, variable in enumerate(self.variables)}
+        pairs = zip(self.trained, dense, strict=True)
+        if correction:
+            return tuple(gradient - correction[place[id(variable)]] for variable, gradient in pairs)
+        return tuple(gradient + self._mu * (variable - initial[place[id(variable)]]) for variable, gradient in pairs)
+
+
+def _inlined_tff_model(keras_model: Any, loss: str, input_spec: Any) -> Any:
+    """Return TFF's model for a Keras model, with methods that are traced into their caller's graph.
+
+    As separate functions, they would lose masks and the losses of activity regularisers.
+    """
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Batch Normalization contains")  # TFF also says so of a frozen layer.
+        model = as_tff_model(keras_model, loss, input_spec)
+    model.get_metrics().clear()  # Nothing reads them, and they would compute the loss again in each step.
+    for name in ("forward_pass", "predict_on_batch"):
+        setattr(model, name, partial(getattr(type(model), name).python_function, model))
+    return model
 
 
 def descend(variables: Sequence[Any], gradients: Sequence[Any], learning_rate: Any) -> None:
     """Subtract `learning_rate * gradient` from each variable, as TFF's SGD does, in one pass over the memory.
 
     The result has the same bits as a separate multiplication and subtraction, unless TensorFlow was compiled to fuse
-    the two. The TensorFlow in this process was not, but the one in TFF's executor process was. The subtraction waits
-    for all gradients, because a variable that is still being read would be copied first, and training a large model is
-    mostly memory traffic.
+    the two. The subtraction waits for all gradients, because a variable that is still being read would be copied first,
+    and training a large model is mostly memory traffic.
     """
     tf = tensorflow()
     known = [None if gradient is None else tf.convert_to_tensor(gradient) for gradient in gradients]

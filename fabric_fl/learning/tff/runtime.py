@@ -1,4 +1,4 @@
-"""Import TensorFlow and TensorFlow Federated (TFF), trace functions, and end TFF's worker processes."""
+"""Import TensorFlow and TensorFlow Federated (TFF), and trace functions."""
 
 from __future__ import annotations
 
@@ -8,22 +8,19 @@ import importlib
 import importlib.util
 import logging
 import os
-import signal
 import sys
 import traceback
 import warnings
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from functools import cache
-from pathlib import Path
 from types import ModuleType
 from typing import Any, NamedTuple
 
 from fabric_fl.extras import install_command, tff_platform_problem
 from fabric_fl.learning.errors import LearningUnavailableError
+from fabric_fl.learning.tff.executor_process import end_executors
 from fabric_fl.learning.tff.lazy_import import postpone, stub_module
-
-WORKER = "worker_binary"
 
 _FEDERATED = "tensorflow_federated"
 _POSTPONED = ("aggregators", "learning", "learning.metrics", "learning.models")  # slow to import, so loaded lazily
@@ -105,7 +102,7 @@ def tensorflow() -> Any:
         LearningUnavailableError: The library does not run on this platform, or is not installed.
     """
     require_platform()
-    # Its C++ side writes pages about processors and GPUs to standard error, in the worker process too.
+    # Its C++ side writes pages about processors and GPUs to standard error.
     os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "3")
     # oneDNN, Intel's library of fast kernels, is off by default on older processors. It triples large layers' speed.
     os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")
@@ -197,19 +194,6 @@ def require_platform() -> None:
         raise LearningUnavailableError(problem)
 
 
-def end_workers() -> None:
-    """Kill the `worker_binary` child processes that TensorFlow Federated's executor has started.
-
-    Otherwise they would outlive this process and hold standard output open. The executor starts a new worker when it
-    needs one.
-    """
-    for pid in _children():
-        with suppress(OSError):  # It may exit at the same moment.
-            if Path(f"/proc/{pid}/comm").read_text().strip() == WORKER:
-                # The worker can ignore SIGTERM, and TFF would then wait for it for ever.
-                os.kill(pid, signal.SIGKILL)
-
-
 @contextmanager
 def _importing_tff_package(package: ModuleType) -> Iterator[None]:
     """Suppress warnings while the `with` block imports a package of TensorFlow Federated (TFF).
@@ -223,22 +207,13 @@ def _importing_tff_package(package: ModuleType) -> Iterator[None]:
 
 
 def _release_executor(tff: Any) -> None:
-    """Stop TensorFlow Federated's executor and worker processes; registered with `atexit`.
+    """Stop TensorFlow Federated's executor, if the user's code has started it; registered with `atexit`.
 
     Otherwise the executor's finaliser would run later in the interpreter's shutdown, where it fails.
     """
-    end_workers()
+    end_executors()
     framework = tff.framework
     nothing = framework.ResourceManagingExecutorFactory(lambda _: None)
     framework.set_default_context(framework.SyncExecutionContext(nothing))  # a context that has no executor to end
     gc.collect()
-    end_workers()
-
-
-def _children() -> list[int]:
-    """Process ids of this process's own children, whichever thread started them."""
-    children = []
-    for task in Path("/proc/self/task").iterdir():
-        with suppress(OSError):
-            children += [int(pid) for pid in (task / "children").read_text().split()]
-    return children
+    end_executors()

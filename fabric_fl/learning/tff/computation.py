@@ -1,0 +1,75 @@
+"""Serialise a function as a computation of TensorFlow Federated (TFF), and run such a computation in this process.
+
+Calling a computation directly would start TFF's executor process, which opens a port; see `executor_process.py`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from importlib import import_module
+from typing import Any
+
+from fabric_fl.learning.tff.runtime import federated, tensorflow
+
+
+def as_computation(traced: Any) -> Any:
+    """Return a TFF computation that takes the flattened arguments of a traced function, and returns its flat results.
+
+    Each run gets new variables in place of the function's, so several threads can run the computation at once. The
+    function must assign each variable before it reads it.
+
+    TFF builds computations in graph mode, in which Keras swaps some of its classes for the whole process. That is why
+    the function is traced beforehand.
+    """
+    tf, types = tensorflow(), federated("core.impl.types")
+    variables = {id(variable.handle): variable for variable in traced.graph.variables}
+    anonymous = import_module("tensorflow.python.eager.context").anonymous_name()
+
+    def replacement(captured: Any) -> Any:
+        if (variable := variables.get(id(captured))) is None:
+            return tf.constant(captured.numpy())
+        return tf.raw_ops.VarHandleOp(dtype=variable.dtype, shape=variable.shape, shared_name=anonymous)
+
+    def run(arguments: Sequence[Any]) -> Any:
+        traced.add_to_graph()
+        inputs = [*arguments, *map(replacement, traced.captured_inputs)]
+        return tf.raw_ops.StatefulPartitionedCall(args=inputs, Tout=[each.dtype for each in traced.outputs], f=traced)
+
+    specs = tf.nest.flatten(traced.structured_input_signature)
+    parameter = [types.TensorType(spec.dtype.as_numpy_dtype, spec.shape.as_list()) for spec in specs]
+    return federated("core.environments.tensorflow").computation(run, parameter)
+
+
+class ComputationSession:
+    """Run the serialised graph of a `tff.tensorflow.computation` in this process."""
+
+    def __init__(self, computation: Any) -> None:
+        tf = tensorflow()
+        serialised = computation.to_building_block().proto.tensorflow
+        with tf.Graph().as_default() as graph:
+            tf.graph_util.import_graph_def(tf.compat.v1.GraphDef.FromString(serialised.graph_def.value), name="")
+        self._session = tf.compat.v1.Session(graph=graph)
+        self._parameters = _tensor_names(serialised.parameter)
+        self._results = _tensor_names(serialised.result)
+        self._initialise = serialised.initialize_op
+
+    def run(self, arguments: Sequence[Any] = ()) -> list[Any]:
+        """Return the computation's results for these arguments. Both are flat lists of arrays."""
+        feed = dict(zip(self._parameters, arguments, strict=True))
+        if self._initialise:
+            self._session.run(self._initialise, feed)
+        return list(self._session.run(self._results, feed))
+
+
+def initial_state(process: Any) -> Any:
+    """Return what `initialize()` of a `LearningProcess` returns, without starting TFF's executor process."""
+    computation = federated("core.backends.mapreduce").get_state_initialization_computation(process.initialize)
+    state_type = process.initialize.type_signature.result.member
+    state = federated("common_libs.structure").pack_sequence_as(state_type, ComputationSession(computation).run())
+    return federated("core.impl.types.type_conversions").type_to_py_container(state, state_type)
+
+
+def _tensor_names(binding: Any) -> list[str]:
+    if binding.HasField("tensor"):
+        return [binding.tensor.tensor_name]
+    return [name for element in binding.struct.element for name in _tensor_names(element)]

@@ -7,19 +7,19 @@ is validated.
 
 from __future__ import annotations
 
-import datetime
 import hashlib
 import threading
 from collections import OrderedDict
 from collections.abc import Iterable, Mapping, Sequence
-from functools import lru_cache
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property, lru_cache
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519, rsa
-from cryptography.hazmat.primitives.serialization import Encoding
-from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
+from hlf import signing
+from hlf.certificate_chain import Chain, extension_of, is_ca, normalised_der, unique_chain
 from hlf.identity import (
     ATTRIBUTES_OID,
     CERTIFICATE_ERRORS,
@@ -43,14 +43,20 @@ __all__ = [
 
 _AUTHORITY_KEYS = (ec.EllipticCurvePublicKey, rsa.RSAPublicKey, ed25519.Ed25519PublicKey, ed448.Ed448PublicKey)
 _CACHED_IDENTITIES = 1000
-_MAX_CHAIN = 10
-_UNDERSTOOD_CRITICAL = {
-    ExtensionOID.KEY_USAGE,
-    ExtensionOID.BASIC_CONSTRAINTS,
-    ExtensionOID.EXTENDED_KEY_USAGE,
-    ExtensionOID.SUBJECT_ALTERNATIVE_NAME,
-    ExtensionOID.NAME_CONSTRAINTS,
-}
+
+
+@dataclass(frozen=True)
+class OUIdentifier:
+    """The name of an organisational unit (OU), and the only CA that may issue it; None for any CA of the MSP."""
+
+    name: str
+    issuer: x509.Certificate | None = None
+
+    def allows(self, issuer: x509.Certificate) -> bool:
+        """Return whether this CA may issue certificates with the OU."""
+        if self.issuer is None or self.issuer == issuer:
+            return True
+        return self.issuer.tbs_certificate_bytes == issuer.tbs_certificate_bytes  # A signature has two forms.
 
 
 class MSP:
@@ -63,8 +69,12 @@ class MSP:
         intermediate_certs: CAs between the roots and the members.
         crls: Revocation lists; one counts only for the CA that signed it.
         ed25519_keys: Whether members may have Ed25519 keys, as Fabric allows from the channel capability V3_0 on.
-        node_ous: Whether a certificate's OU gives its role. Without NodeOUs, there are only members and `admins`.
+        node_ous: The OU of each role, or True if the OUs are named as the roles. Without NodeOUs, there are only
+            members and `admins`.
         admins: Certificates of administrators, whatever their OU.
+        units: OUs of which a member needs at least one; empty if it needs none.
+        hash_family: The hash of members' ECDSA signatures: SHA2 or SHA3.
+        identifier_hash: The hash of `certifiers_identifier`: SHA256, SHA384, SHA3_256 or SHA3_384.
     """
 
     def __init__(
@@ -76,22 +86,30 @@ class MSP:
         crls: Sequence[x509.CertificateRevocationList] = (),
         *,
         ed25519_keys: bool = False,
-        node_ous: bool = True,
+        node_ous: bool | Mapping[str, OUIdentifier] = True,
         admins: Sequence[x509.Certificate] = (),
+        units: Sequence[OUIdentifier] = (),
+        hash_family: str = "SHA2",
+        identifier_hash: str = "SHA256",
     ) -> None:
         if not root_certs:
             raise ValueError(f"MSP {msp_id} needs at least one root certificate")
         for certificate in (*root_certs, *intermediate_certs, *tls_root_certs):
-            if not _is_ca(certificate):
+            if not is_ca(certificate):
                 raise ValueError(f"MSP {msp_id}: {certificate.subject.rfc4514_string()} is not a CA certificate")
         self.msp_id = msp_id
         self.root_certs = tuple(root_certs)
         self.tls_root_certs = tuple(tls_root_certs)
         self.intermediate_certs = tuple(intermediate_certs)
         self._ed25519_keys = ed25519_keys
-        self._node_ous = node_ous
-        self._admins = frozenset(admins)
-        self._revoked: frozenset[tuple[bytes, int]] = frozenset()
+        self._node_ous = {role: OUIdentifier(role) for role in NODE_OUS} if node_ous is True else dict(node_ous or {})
+        # Without the CA's signature, which has two valid forms.
+        self._admins = frozenset(admin.tbs_certificate_bytes for admin in admins)
+        self._units = tuple(units)
+        self._hash_family = hash_family
+        self._identifier_hash = hashlib.new(identifier_hash.lower()).name
+        self._has_unusable_crl = False
+        self._revoked: frozenset[tuple[x509.Certificate, int]] = frozenset()
         self._cached_chain = lru_cache(_CACHED_IDENTITIES)(self._build_certificate_chain)
         self.update_crls(crls)
 
@@ -101,15 +119,18 @@ class MSP:
     def update_crls(self, crls: Iterable[x509.CertificateRevocationList]) -> None:
         """Replace the MSP's certificate revocation lists. Lists that none of its CAs signed are ignored."""
         authorities = (*self.root_certs, *self.intermediate_certs)
-        revoked: set[tuple[bytes, int]] = set()
-        for crl in crls:
-            for authority in authorities:
-                if crl.issuer == authority.subject and _ca_signed_crl(authority, crl):
-                    revoked.update((authority.tbs_certificate_bytes, entry.serial_number) for entry in crl)
-        self._revoked = frozenset(revoked)
+        lists = tuple(crls)
+        self._has_unusable_crl = any(extension_of(crl, x509.AuthorityKeyIdentifier) is None for crl in lists)
+        self._revoked = frozenset(
+            (authority, entry.serial_number)
+            for crl in lists
+            for authority in authorities
+            if _is_crl_of(authority, crl)
+            for entry in crl
+        )
 
     def validate(self, identity: Identity) -> None:
-        """Check an identity's certificate chain, revocation status and NodeOU. Expiry is ignored.
+        """Check an identity's certificate chain, revocation status and OUs. Expiry is ignored.
 
         Raises:
             InvalidIdentity: The identity is not a valid member of this MSP.
@@ -120,7 +141,19 @@ class MSP:
             raise InvalidIdentity("the certificate's public key is Ed25519, and the channel lacks the capability V3_0")
         if self.is_revoked(identity):
             raise InvalidIdentity("The certificate has been revoked")
-        if self._node_ous and identity.role is None:
+        if self._has_unusable_crl:
+            raise InvalidIdentity(f"a revocation list of {self.msp_id} lacks the authority key identifier")
+        self._check_units(identity)
+
+    def _check_units(self, identity: Identity) -> None:
+        names, issuer = identity.organizational_units, self.chain(identity)[1]
+        if self._units and not any(unit.name in names and unit.allows(issuer) for unit in self._units):
+            raise InvalidIdentity(f"{self.msp_id} accepts none of the OUs {list(names)} from this certificate's CA")
+        by_name = {unit.name: unit for unit in self._node_ous.values()}
+        found = [by_name[name] for name in names if name in by_name]
+        if found and not found[0].allows(issuer):
+            raise InvalidIdentity(f"{self.msp_id} accepts the OU {found[0].name!r} only from another of its CAs")
+        if by_name and len(found) != 1:
             raise InvalidIdentity(
                 "the identity must have a client, a peer, an orderer, or an admin OU role to be valid, "
                 f"exactly one of them. OUs: {list(identity.organizational_units)}, MSP: [{self.msp_id}]"
@@ -129,7 +162,7 @@ class MSP:
     def is_revoked(self, identity: Identity) -> bool:
         """Return whether one of the MSP's revocation lists names an identity's certificate. It raises as `chain`."""
         chain = self.chain(identity)
-        return bool(self._revoked) and (chain[1].tbs_certificate_bytes, chain[0].serial_number) in self._revoked
+        return bool(self._revoked) and (chain[1], chain[0].serial_number) in self._revoked
 
     def chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
         """Return the certificate chain from an identity's certificate to a root CA, without checking revocation.
@@ -139,41 +172,42 @@ class MSP:
         """
         return self._cached_chain(identity)
 
-    def _build_certificate_chain(self, identity: Identity) -> tuple[x509.Certificate, ...]:
-        """Return the certificates from the identity's own up to a root CA of this MSP, ignoring expiry and revocation.
-
-        Raises:
-            InvalidIdentity: There is no such chain, or the certificate is a CA's or has an unacceptable extension.
-        """
-        certificate = identity.certificate
+    def _build_certificate_chain(self, identity: Identity) -> Chain:
+        if is_ca(identity.certificate):
+            raise InvalidIdentity(
+                "the supplied identity is not valid: a CA's certificate cannot be used as an identity"
+            )
         try:
-            if _is_ca(certificate):
-                raise InvalidIdentity("a CA's certificate cannot be used as an identity")
-            _check_leaf_extensions(certificate)
-        except ValueError as error:
+            chain = unique_chain(identity.certificate, self.root_certs, self.intermediate_certs)
+        except CERTIFICATE_ERRORS as error:
             raise InvalidIdentity(f"the supplied identity is not valid: {error}") from error
-        # Validate as of one second after the certificate's start, so that expiry is ignored, as Fabric does.
-        moment = certificate.not_valid_before_utc + datetime.timedelta(seconds=1)
-        chain = [certificate]
-        while len(chain) < _MAX_CHAIN:
-            for root in self.root_certs:
-                if _is_issued_by(chain[-1], root, moment):
-                    return (*chain, root)
-            for intermediate in self.intermediate_certs:
-                if intermediate not in chain and _is_issued_by(chain[-1], intermediate, moment):
-                    chain.append(intermediate)
-                    break
-            else:
-                break
-        raise InvalidIdentity("the supplied identity is not valid: certificate signed by unknown authority")
+        if chain[1] in self._parent_authorities:
+            raise InvalidIdentity(
+                f"the certificate's CA has an intermediate CA in {self.msp_id}; only the lowest CAs issue identities"
+            )
+        return chain
+
+    @cached_property
+    def _parent_authorities(self) -> set[x509.Certificate]:
+        """The CAs above an intermediate CA."""
+        parents: set[x509.Certificate] = set()
+        for intermediate in self.intermediate_certs:
+            with suppress(*CERTIFICATE_ERRORS):  # Fabric accepts no configuration with such a CA.
+                parents.update(unique_chain(intermediate, self.root_certs, self.intermediate_certs)[1:])
+        return parents
 
     def certifiers_identifier(self, identity: Identity) -> bytes:
-        """Return the SHA-256 of the chain of CA certificates that issued an identity's certificate.
+        """Return the hash of the chain of CA certificates that issued an identity's certificate.
 
         A policy that requires an organisational unit (OU) uses this hash to name the CAs that must have issued it.
         """
         authorities = self.chain(identity)[1:]
-        return hashlib.sha256(b"".join(each.public_bytes(Encoding.DER) for each in authorities)).digest()
+        issuers = (*authorities[1:], authorities[-1])
+        return hashlib.new(self._identifier_hash, b"".join(map(normalised_der, authorities, issuers))).digest()
+
+    def verify(self, identity: Identity, message: bytes, signature: bytes) -> bool:
+        """Return whether an identity has signed a message, with the hash that this MSP prescribes."""
+        return signing.verify(identity.public_key, message, signature, self._hash_family)
 
     def satisfies(self, identity: Identity, role: str) -> bool:
         """Return whether the identity is valid and has the role: member, or one of the NodeOUs."""
@@ -181,9 +215,10 @@ class MSP:
             self.validate(identity)
         except InvalidIdentity:
             return False
-        if role == "admin" and identity.certificate in self._admins:
+        if role == "admin" and self._admins and identity.certificate.tbs_certificate_bytes in self._admins:
             return True
-        return role == "member" or (self._node_ous and role == identity.role)
+        unit = self._node_ous.get(role)
+        return role == "member" or (unit is not None and unit.name in identity.organizational_units)
 
 
 class MSPManager:
@@ -228,35 +263,10 @@ class MSPManager:
         return identity.msp_id == msp_id and msp_id in self.msps and self.msps[msp_id].satisfies(identity, role)
 
 
-def _ca_signed_crl(authority: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:
+def _is_crl_of(authority: x509.Certificate, crl: x509.CertificateRevocationList) -> bool:
+    """Return whether a revocation list names a CA's key, and is signed with it. Fabric ignores its issuer's name."""
+    named, own = extension_of(crl, x509.AuthorityKeyIdentifier), extension_of(authority, x509.SubjectKeyIdentifier)
+    if named is not None and own is not None and named.key_identifier != own.digest:
+        return False
     key = authority.public_key()
     return isinstance(key, _AUTHORITY_KEYS) and crl.is_signature_valid(key)
-
-
-def _is_ca(certificate: x509.Certificate) -> bool:
-    try:
-        return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except x509.ExtensionNotFound:
-        return False
-
-
-def _check_leaf_extensions(certificate: x509.Certificate) -> None:
-    for extension in certificate.extensions:
-        if extension.critical and extension.oid not in _UNDERSTOOD_CRITICAL:
-            raise ValueError(f"unhandled critical extension {extension.oid.dotted_string}")
-        if isinstance(extension.value, x509.ExtendedKeyUsage):
-            # By default, Go's verifier requires serverAuth if a certificate lists extended key usages.
-            usages = set(extension.value)
-            if not usages & {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}:
-                raise ValueError("certificate specifies an incompatible key usage")
-
-
-def _is_issued_by(certificate: x509.Certificate, authority: x509.Certificate, moment: datetime.datetime) -> bool:
-    """Return whether a CA signed the certificate, and the CA's own certificate was valid at `moment`."""
-    if not authority.not_valid_before_utc <= moment <= authority.not_valid_after_utc:
-        return False
-    try:
-        certificate.verify_directly_issued_by(authority)
-    except (*CERTIFICATE_ERRORS, InvalidSignature):
-        return False
-    return True

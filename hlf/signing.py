@@ -20,6 +20,7 @@ PublicKey = ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey
 
 _CURVES = ("secp224r1", "secp256r1", "secp384r1", "secp521r1")
 _SHA256 = ec.ECDSA(hashes.SHA256())
+_HASH_FAMILIES = {"SHA2": _SHA256, "SHA3": ec.ECDSA(hashes.SHA3_256())}
 _SHA256_PREHASHED = ec.ECDSA(Prehashed(hashes.SHA256()))
 
 
@@ -33,15 +34,15 @@ def sign_digest(key: ec.EllipticCurvePrivateKey, digest: bytes) -> bytes:
     return to_low_s(key.sign(digest, _SHA256_PREHASHED), key.curve)
 
 
-def verify(public_key: PublicKey, message: bytes, signature: bytes) -> bool:
-    """Return whether ``signature`` is a valid signature of ``message`` by Fabric's rules."""
+def verify(public_key: PublicKey, message: bytes, signature: bytes, hash_family: str = "SHA2") -> bool:
+    """Return whether ``signature`` is a valid signature of ``message`` by Fabric's rules, with SHA2 or SHA3."""
     try:
         if isinstance(public_key, ed25519.Ed25519PublicKey):
             public_key.verify(signature, message)
             return True
-        if not is_low_s(signature, public_key.curve):
+        if hash_family not in _HASH_FAMILIES or not is_low_s(signature, public_key.curve):
             return False
-        public_key.verify(signature, message, _SHA256)
+        public_key.verify(signature, message, _HASH_FAMILIES[hash_family])
     except (InvalidSignature, ValueError):
         return False
     return True

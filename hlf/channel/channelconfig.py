@@ -21,8 +21,8 @@ from fabric_protos.peer import policy_pb2
 from google.protobuf.message import Message
 
 from hlf.channel.policies import ImplicitMetaPolicy, InvalidPolicy, Policy, RejectPolicy, SignaturePolicy
-from hlf.identity import Identity
-from hlf.msp import MSP, MSPManager
+from hlf.identity import NODE_OUS, Identity
+from hlf.msp import MSP, MSPManager, OUIdentifier
 from hlf.protoutil import MalformedMessage, unmarshal, unpack_envelope
 
 _SECONDS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -103,9 +103,9 @@ class ChannelConfig:
         if not {"Application", "Orderer"} <= set(root.groups):
             raise InvalidChannelConfig("the configuration lacks its application's or its orderer's group")
         application, orderer = root.groups["Application"], root.groups["Orderer"]
-        ed25519_keys = "V3_0" in _parse_config_value(root, "Capabilities", configuration_pb2.Capabilities).capabilities
+        capabilities = set(_parse_config_value(root, "Capabilities", configuration_pb2.Capabilities).capabilities)
         application_msps, orderer_msps = (
-            {name: _read_msp(name, group, ed25519_keys=ed25519_keys) for name, group in part.groups.items()}
+            {name: _read_msp(name, group, capabilities) for name, group in part.groups.items()}
             for part in (application, orderer)
         )
         policies: dict[str, Policy] = {}
@@ -190,8 +190,8 @@ def _parse_fabric_msp_config(group: configtx_pb2.ConfigGroup) -> Any:
     return unmarshal(msp_config_pb2.FabricMSPConfig, _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).config)
 
 
-def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool) -> MSP:
-    """Build an organisation's `MSP` from the certificates in its channel configuration group."""
+def _read_msp(name: str, group: configtx_pb2.ConfigGroup, capabilities: set[str]) -> MSP:
+    """Build an organisation's `MSP` from its configuration group and the channel's capabilities."""
     if _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).type != 0:
         raise InvalidChannelConfig(f"organisation {name}: only X.509 MSPs are supported")
     config = _parse_fabric_msp_config(group)
@@ -201,13 +201,34 @@ def _read_msp(name: str, group: configtx_pb2.ConfigGroup, *, ed25519_keys: bool)
             [x509.load_pem_x509_certificate(pem) for pem in config.root_certs],
             [x509.load_pem_x509_certificate(pem) for pem in config.tls_root_certs],
             [x509.load_pem_x509_certificate(pem) for pem in config.intermediate_certs],
-            [x509.load_pem_x509_crl(pem) for pem in config.revocation_list],
-            ed25519_keys=ed25519_keys,
-            node_ous=config.fabric_node_ous.enable,
+            [_read_crl(crl) for crl in config.revocation_list],
+            ed25519_keys="V3_0" in capabilities,
+            node_ous=_read_node_ous(config.fabric_node_ous, capabilities),
             admins=[x509.load_pem_x509_certificate(pem) for pem in config.admins],
+            units=[_read_unit(unit) for unit in config.organizational_unit_identifiers],
+            hash_family=config.crypto_config.signature_hash_family or "SHA2",
+            identifier_hash=config.crypto_config.identity_identifier_hash_function or "SHA256",
         )
     except ValueError as error:
         raise InvalidChannelConfig(f"organisation {name}: {error}") from error
+
+
+def _read_crl(content: bytes) -> x509.CertificateRevocationList:
+    return x509.load_pem_x509_crl(content) if b"-----BEGIN" in content else x509.load_der_x509_crl(content)
+
+
+def _read_node_ous(config: msp_config_pb2.FabricNodeOUs, capabilities: set[str]) -> dict[str, OUIdentifier]:
+    """Return the OU of each role that has one. NodeOUs came with V1_1, and those of admins and orderers with V1_4_3."""
+    if not config.enable or not capabilities:
+        return {}
+    roles = ("client", "peer") if capabilities <= {"V1_1", "V1_3", "V1_4_2"} else NODE_OUS
+    fields = {field.name.removesuffix("_ou_identifier"): value for field, value in config.ListFields()}
+    return {role: _read_unit(fields[role]) for role in roles if role in fields}
+
+
+def _read_unit(unit: msp_config_pb2.FabricOUIdentifier) -> OUIdentifier:
+    issuer = x509.load_pem_x509_certificate(unit.certificate) if unit.certificate else None
+    return OUIdentifier(unit.organizational_unit_identifier, issuer)
 
 
 def _read_policies(group: configtx_pb2.ConfigGroup, path: str, into: dict[str, Policy]) -> None:

@@ -45,7 +45,8 @@ class SignatureCache:
             if key in self._valid:
                 self._valid.move_to_end(key)
                 return True
-        if not identity.verify(message, signature):
+        msp = self._msps.msps.get(identity.msp_id)
+        if msp is None or not msp.verify(identity, message, signature):
             return False
         self._add(key)
         return True

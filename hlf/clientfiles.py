@@ -101,6 +101,7 @@ def write_participant_file(
     store: str = "blobs",
     spent: str = "",
     keep: str = "horizon",
+    readers: Sequence[str] = (),
 ) -> None:
     """Write participant.json, the file beside an organisation's connection profile that holds fabric-fl's settings.
 
@@ -118,6 +119,7 @@ def write_participant_file(
             default file in the user's state folder is used.
         keep: How long the store keeps blobs. "all" keeps them for ever. With "horizon", those from before a task's last
             `horizon_rounds` models may be deleted, except for the initial and the best model.
+        readers: MSP ids of further organisations of the channel that may read the store.
     """
     record = {
         "schema": 1,  # the version of this file's format
@@ -130,6 +132,7 @@ def write_participant_file(
         "keep": keep,
         "least": DEFAULT_MIN_COUNT,
         **({"spent": spent} if spent else {}),
+        **({"readers": list(readers)} if readers else {}),
     }
     # Only the owner may read the file, because store credentials may be added to it later.
     write_atomically(folder / "participant.json", json.dumps(record, indent=2, sort_keys=True) + "\n", mode=PRIVATE)

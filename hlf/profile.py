@@ -98,6 +98,7 @@ class ParticipantFile:
         approval: Whether the organisation takes part in a task only after an approver has approved what is sent.
         approval_for_programs: Whether the organisation's Python programs also need approval: `"approval": "always"`.
         free_after_days: Days after which `participant serve` frees an ended task's files. None for never.
+        readers: MSP IDs of further organisations of the channel that may read the store and the web interface.
     """
 
     msp_id: str
@@ -117,6 +118,7 @@ class ParticipantFile:
     approval: bool = False
     approval_for_programs: bool = False
     free_after_days: int | None = None
+    readers: tuple[str, ...] = ()
 
     @property
     def others(self) -> dict[str, str]:
@@ -152,6 +154,7 @@ class ParticipantFile:
                 "spent",
                 "approval",
                 "free_after_days",
+                "readers",
             ),
         )
         schema = fields["schema"].integer(0, 2**53)
@@ -161,6 +164,7 @@ class ParticipantFile:
             name: fields[name].string(".+", "a text") for name in ("msp_id", "channel", "chaincode", "private", "store")
         }
         stores = {name: field.string(".+", "a text") for name, field in fields["stores"].named(".+", "an MSP id")}
+        readers = fields["readers"].sequence(0) if "readers" in fields else ()
         approval = fields["approval"].string("needed|always", "needed or always") if "approval" in fields else ""
         return cls(
             msp_id=text["msp_id"],
@@ -184,6 +188,7 @@ class ParticipantFile:
             approval=bool(approval),
             approval_for_programs=approval == "always",
             free_after_days=fields["free_after_days"].integer(1, 36_500) if "free_after_days" in fields else None,
+            readers=tuple(reader.string(r"[^\s,]+", "an MSP id") for reader in readers),
         )
 
 

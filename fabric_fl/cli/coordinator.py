@@ -125,7 +125,11 @@ def serve(
         mirror = Mirror.of(loaded.folder)  # a local SQLite copy of the contract's state
         service = Service(session.network, settings.chaincode, caller, mirror, health, here)
         people = Authenticator(
-            settings.msp_id, folder / "session.key", service.msps, UserStore(Workspace(loaded.folder))
+            settings.msp_id,
+            folder / "session.key",
+            service.channel_config,
+            UserStore(Workspace(loaded.folder)),
+            settings.readers,
         )
         members = _membership_manager(profile, session, home or loaded.folder.parent)
         organisation = ConnectedOrganisation(

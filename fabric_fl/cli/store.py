@@ -122,9 +122,10 @@ def move(url: str | None, external: bool, replaces: str | None, profile: Path, o
 @click.option("--guests", type=_FILE, help="A JSON file with the bytes that each guest may upload, by MSP ID.")
 @with_profile
 def serve(listen: str, tls_cert: Path, tls_key: Path, guests: Path | None, profile: Path) -> None:
-    """Serve your folder of blobs to the channel's present members, and log who reads what.
+    """Serve your folder of blobs to the consortium's present members, and log who reads what.
 
-    `network up` runs this for you. Run it yourself on a channel that others operate.
+    `network up` runs this for you. Run it yourself on a channel that others operate. `readers` in participant.json
+    names further organisations of the channel that may read.
     """
     from fabric_fl.network.consortium import HOST_AND_PORT, Address
     from fabric_fl.network.store import server

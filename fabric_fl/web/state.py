@@ -20,7 +20,6 @@ from fabric_fl.web.queries import Finding, has_ended
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
 from hlf.channel.channelconfig import ChannelConfig
-from hlf.msp import MSPManager
 from hlf.osutil.polling import poll_until
 
 _log = logging.getLogger(__name__)
@@ -66,7 +65,7 @@ class Service:
         self.findings: tuple[Finding, ...] = ()
         self.changes = ChangeNotifier(_NEWS_SECONDS)
         self._health = health
-        self._msps: tuple[int, MSPManager] | None = None
+        self._config: tuple[int, ChannelConfig] | None = None
         self._follower = Follower(network, chaincode, mirror, lambda _: self.changes.notify())
         self._closed = threading.Event()
         self._health_thread = threading.Thread(target=self._run_health_checks, name="health", daemon=True)
@@ -118,8 +117,8 @@ class Service:
 
         poll_until(has_arrived, 0.05, _COPY_SECONDS)
 
-    def msps(self) -> MSPManager:
-        """Return the MSPs of the channel's latest configuration, which validate certificates.
+    def channel_config(self) -> ChannelConfig:
+        """Return the channel's latest configuration, which validates certificates.
 
         Raises:
             CopyMissing: The channel's configuration has not been copied yet, or predates this organisation's joining.
@@ -128,13 +127,13 @@ class Service:
             number = snapshot.meta("configured")
             if number is None:
                 raise CopyMissing("the channel's configuration has not been read yet")
-            if self._msps is None or self._msps[0] != number:
+            if self._config is None or self._config[0] != number:
                 block = common_pb2.Block.FromString(snapshot.meta("configuration"))
-                self._msps = number, ChannelConfig.from_block(block).msps
-        msps, following = self._msps[1], self.following
-        if self.caller.msp_id not in msps.msps and (following.behind or not following.height):
+                self._config = number, ChannelConfig.from_block(block)
+        config, following = self._config[1], self.following
+        if self.caller.msp_id not in config.organizations and (following.behind or not following.height):
             raise CopyMissing("the copy of the ledger has not reached the block that admitted this organisation")
-        return msps
+        return config
 
     def _run_health_checks(self) -> None:
         health = self._health

@@ -7,14 +7,18 @@ import ssl
 import threading
 import time
 from pathlib import Path
+from types import SimpleNamespace
 
+from foreign_channel import first_block
 from mirrored import RecordedLedger, copy
+from starlette.routing import Mount
 
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli.support.session import Session
 from fabric_fl.cli.support.web_backend import ConnectedOrganisation
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.mirror import MirrorProgress
+from fabric_fl.listening import SERVER_FOLDER
 from fabric_fl.web.app import create_app
 from fabric_fl.web.auth.login_client import log_in
 from fabric_fl.web.auth.middleware import cookie_name
@@ -27,9 +31,9 @@ from fabric_fl.workspace.users import UserStore
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.memory import MemoryContract
+from hlf.channel.channelconfig import ChannelConfig
 from hlf.devnet.identity import Organization
-from hlf.msp import MSPManager
-from hlf.profile import ParticipantFile
+from hlf.profile import ConnectionProfile, ParticipantFile
 
 ATTRIBUTES = {ROLES_ATTRIBUTE: ",".join(ROLES)}
 
@@ -122,7 +126,7 @@ class ServedPages:
         **service,
     ) -> None:
         self.organisation = organisation
-        self.msps = MSPManager({organisation.msp_id: organisation.msp()})
+        self.config = ChannelConfig.from_block(first_block("fl", [organisation]))
         self.ledger = ledger or RecordedLedger()
         self._copy = folder / "copy.sqlite"
         mirror = copy(self.ledger, self._copy)
@@ -137,7 +141,7 @@ class ServedPages:
         changes = None if members is None else members(client)
         self.acting = ConnectedOrganisation(session, "fl", signs=signs, register=register, members=changes)
         self.people = Authenticator(
-            organisation.msp_id, folder / "session.key", lambda: self.msps, UserStore(Workspace(folder))
+            organisation.msp_id, folder / "session.key", lambda: self.config, UserStore(Workspace(folder))
         )
         files = (None, None)
         if tls:
@@ -202,3 +206,30 @@ class ServedPages:
 
     def cookie(self, token: str) -> str:
         return f"{cookie_name(self.organisation.msp_id, self.listening.rules)}={token}"
+
+
+class RunningPages(ServedPages):
+    """The same requests, to a `fabric-fl coordinator serve` that runs with this profile at `url`."""
+
+    def __init__(self, profile: ConnectionProfile, url: str) -> None:
+        self.organisation = SimpleNamespace(msp_id=profile.msp_id, client=profile.identity)
+        self.url, self.port, self.authority = url, int(url.rpartition(":")[2]), None
+        self.listening = listen("127.0.0.1", 0, None, None, "")  # Only its rules are needed.
+        self.listening.socket.close()
+        key = profile.folder / SERVER_FOLDER / "session.key"
+        self.people = Authenticator(profile.msp_id, key, None, UserStore(Workspace(profile.folder)))
+
+
+def routes_of(pages):
+    """Return the roles of each route, except for those of the API."""
+    app = pages._server.config.app
+    while not hasattr(app, "routes"):  # behind the door
+        app = app._app
+    mounted = {route.path for route in app.routes if isinstance(route, Mount)}
+    assert mounted == {"/api/v1", "/static"}
+    return {
+        f"{method} {route.path}": set(getattr(route.endpoint, "roles", ()))
+        for route in app.routes
+        if not isinstance(route, Mount)
+        for method in (route.methods or {"GET"}) - {"HEAD"}
+    }

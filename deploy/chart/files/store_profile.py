@@ -21,4 +21,6 @@ for organisation in connection["organizations"].values():
     organisation.pop("adminPrivateKey", None)
 (folder / "connection.json").write_text(json.dumps(connection))
 settings = {"schema": 1, "msp_id": own.msp_id, "channel": own.channel, "chaincode": own.chaincode, "stores": {}}
+if readers := getattr(own, "readers", ()):  # The image of an earlier release knows none.
+    settings["readers"] = readers
 (folder / "participant.json").write_text(json.dumps(settings | {"private": "private", "store": "/blobs"}))

@@ -1,4 +1,4 @@
-"""Follow the channel's configuration, and tell from it whether a certificate is that of a present member."""
+"""Follow the channel, and decide for a store whether a certificate is that of a present member."""
 
 from __future__ import annotations
 
@@ -6,11 +6,15 @@ import logging
 import ssl
 import threading
 import time
+from collections.abc import Collection
 from contextlib import suppress
 
 from cryptography.hazmat.primitives.serialization import Encoding
 from fabric_protos.common import common_pb2
+from fabric_protos.peer import events_pb2
 
+from fabric_fl.ledger.admission import MEMBERSHIP_EVENTS, require_member
+from fabric_fl.network.store.member_list import MemberList
 from hlf.channel.channelconfig import ChannelConfig
 from hlf.errors import FabricError
 from hlf.gateway import connect
@@ -25,26 +29,31 @@ _CLOSED = "the store is closed until the organisation's client has a certificate
 _log = logging.getLogger(__name__)
 
 
-def readers_with(config: ChannelConfig, certificate: bytes) -> list[Identity]:
-    """Return the identities with a certificate (PEM) that may read a channel; none if any member's list revokes it.
+def readers_with(config: ChannelConfig, certificate: bytes, organisations: Collection[str]) -> list[Identity]:
+    """Return the identities with a certificate (PEM) that are admitted as members of these organisations.
 
-    There is usually one. But a member can copy another's root into its own MSP, which must neither lock that
-    organisation out nor undo its revocations.
+    TLS names no MSP, so each is tried. There is usually one, but a member can copy another's root into its own MSP.
     """
     readers = []
     for msp_id in config.organizations:
         identity = Identity(msp_id, certificate)
         with suppress(InvalidIdentity):
-            if config.msps[msp_id].is_revoked(identity):
-                return []
-            config.msps[msp_id].validate(identity)
-            if config.evaluate("Readers", [identity]):
-                readers.append(identity)
+            require_member(config, identity, organisations)
+            readers.append(identity)
     return readers
 
 
+def _may_change_members(block: events_pb2.FilteredBlock, chaincode: str) -> bool:
+    events = (
+        action.chaincode_event
+        for transaction in block.filtered_transactions
+        for action in transaction.transaction_actions.chaincode_actions
+    )
+    return any(event.chaincode_id == chaincode and event.event_name.startswith(MEMBERSHIP_EVENTS) for event in events)
+
+
 class Readers:
-    """The identities that may read the channel, according to the organisation's own peer.
+    """The identities that may read a store, according to the organisation's own peer.
 
     While that peer is down, the last configuration stays in force. While it refuses the organisation's certificate, the
     members are unknown, and nobody may read.
@@ -56,14 +65,16 @@ class Readers:
 
     def __init__(self, profile: ConnectionProfile, tls: ssl.SSLContext) -> None:
         self._profile, self._tls = profile.file, tls
+        self.members = MemberList(profile)
         self._is_refused = False
         self._config: ChannelConfig | None = None
         self._is_known = threading.Event()
 
     def start(self) -> None:
-        """Follow the channel in a thread, and return once its members are known."""
+        """Follow the channel in threads; return once its configuration is known, and the contract was asked."""
         threading.Thread(target=self._follow, name="readers", daemon=True).start()
         self._is_known.wait()
+        self.members.start()
 
     def identify(self, certificate: bytes) -> list[Identity]:
         """Return the readers that have this certificate (DER); none if it is revoked, or not of a present member.
@@ -72,7 +83,10 @@ class Readers:
         a change of members.
         """
         assert self._config is not None
-        return [] if self._is_refused else readers_with(self._config, ssl.DER_cert_to_PEM_cert(certificate).encode())
+        if self._is_refused:
+            return []
+        organisations = self.members.organisations(self._config.organizations)
+        return readers_with(self._config, ssl.DER_cert_to_PEM_cert(certificate).encode(), organisations)
 
     def _follow(self) -> None:
         reported = None
@@ -87,7 +101,10 @@ class Readers:
                 ):
                     self._adopt(channel_config(profile))
                     self._is_refused, reported = False, None
+                    self.members.notify()
                     for block in blocks:
+                        if _may_change_members(block, profile.participant.chaincode):
+                            self.members.notify()
                         if any(each.type == common_pb2.CONFIG for each in block.filtered_transactions):
                             self._adopt(channel_config(profile))
             except Exception as error:  # noqa: BLE001 -- if this thread ended, dismissed members could go on reading
@@ -106,5 +123,5 @@ class Readers:
             for authority in (*msp.root_certs, *msp.intermediate_certs):
                 self._tls.load_verify_locations(cadata=authority.public_bytes(Encoding.DER))
         self._config = config
-        _log.info("the members are %s", ", ".join(config.organizations))
+        _log.info("the channel's organisations are %s", ", ".join(config.organizations))
         self._is_known.set()

@@ -1,4 +1,4 @@
-"""Serve a folder of blobs over mutual TLS to the channel's members, take guests' uploads, and log who read what.
+"""Serve a folder of blobs over mutual TLS to the consortium's members, take guests' uploads, and log who read what.
 
 ``GET /DIGEST`` returns a blob or a range of it. A guest sends ``PUT /OPERATOR/guests/GUEST/DIGEST`` with
 ``Content-Range: bytes FIRST-LAST/SIZE``, or with ``bytes */SIZE`` and no body to ask where to continue. The answer is
@@ -46,7 +46,7 @@ _log = logging.getLogger(__name__)
 def serve(
     profile: ConnectionProfile, listen: Address, certificate: Path, key: Path, guests: Path | None = None
 ) -> None:
-    """Serve an organisation's blobs until the process is asked to stop. It listens once it knows the members.
+    """Serve an organisation's blobs until the process is asked to stop. It listens once its peer has answered.
 
     Args:
         profile: The organisation's profile, whose `store` must be a folder.
@@ -97,6 +97,8 @@ def _members_only(readers: Readers) -> Middleware:
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
         connection = request.get_extra_info("ssl_object")
         request[_READER] = connection and readers.identify(connection.getpeercert(binary_form=True))
+        if not request[_READER] and not readers.members.is_known:
+            raise web.HTTPServiceUnavailable(text="The store waits for the contract to list the consortium's members.")
         if not request[_READER]:
             raise web.HTTPForbidden(text="This certificate is revoked, or not that of a present member.")
         return await handler(request)

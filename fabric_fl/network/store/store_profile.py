@@ -35,6 +35,12 @@ def blobs_folder(home: Home, store: ServedStore) -> Path:
     return folder / "blobs"
 
 
+def _readers(folder: Path) -> tuple[str, ...]:
+    with suppress(ProfileError):  # `up` reports what is wrong with the file.
+        return ParticipantFile.load(folder / "participant.json").readers
+    return ()
+
+
 def write_store_profiles(plan: Plan, home: Home) -> None:
     """Write the profile of each store that this machine serves, from its organisation's."""
     for store in served_stores(plan, home):
@@ -45,6 +51,6 @@ def write_store_profiles(plan: Plan, home: Home) -> None:
             authority.pop("registrar", None)
         write_atomically(folder / "connection.json", json.dumps(connection, indent=2) + "\n", mode=PRIVATE)
         names = (store.organisation.msp_id, plan.consortium.channel, plan.consortium.chaincode)
-        write_participant_file(folder, *names, stores={}, store=str(blobs_folder(home, store)))
+        write_participant_file(folder, *names, stores={}, store=str(blobs_folder(home, store)), readers=_readers(own))
         if not (folder / "msp").is_symlink():  # A copy would miss the renewals.
             (folder / "msp").symlink_to(os.path.relpath(own / "msp", folder))

@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import base64
 import binascii
-import datetime
 import hashlib
 import secrets
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -22,14 +21,15 @@ from typing import Any
 from itsdangerous import BadData, Signer, URLSafeTimedSerializer
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.admission import CertificateExpired, require_member
 from fabric_fl.listening import metrics_token
 from fabric_fl.web.auth import passkeys
 from fabric_fl.web.auth.login_client import LoginError, signed_bytes
 from fabric_fl.web.state import CopyMissing
 from fabric_fl.workspace.users import CERTIFICATE, READER, Actor, Colleague, PeopleError, UserStore, roles_of
 from fl_chaincode.caller import Caller
-from hlf.identity import InvalidIdentity
-from hlf.msp import Identity, MSPManager
+from hlf.channel.channelconfig import ChannelConfig
+from hlf.identity import Identity, InvalidIdentity
 from hlf.osutil.atomic_write import read_or_create_secret
 
 SESSION_SECONDS = 4 * 3600
@@ -62,6 +62,11 @@ class Person:
     linked_by: tuple[str, ...] = ()
 
     @property
+    def can_read_updates(self) -> bool:
+        """Whether this user gets members' updates: with any role but reader, or with an auditor's certificate."""
+        return bool(self.may - {READER}) or "auditor" in self.roles
+
+    @property
     def actor(self) -> Actor:
         """The identity under which this user's tables, approval requests and decisions are recorded.
 
@@ -74,19 +79,26 @@ class Authenticator:
     """Authenticates users, and issues and validates their sessions.
 
     Args:
-        organisation: MSP ID of the organisation. Only its own users can log in.
+        organisation: MSP ID of the organisation. Its own users can log in, also before it joins and after it leaves.
         key: File with the key that signs sessions, created if missing. Next to it, the folder `ended` records
             logged-out sessions, and the file `metrics.token` holds the token for reading the metrics.
-        msps: Returns the channel's current MSPs, which validate certificates.
+        config: Returns the channel's current configuration, which validates certificates.
         users: The colleagues who log in with a passkey; None if there are none.
+        readers: MSP IDs of further organisations of the channel, whose users can log in with the role reader only.
     """
 
     def __init__(
-        self, organisation: str, key: Path, msps: Callable[[], MSPManager], users: UserStore | None = None
+        self,
+        organisation: str,
+        key: Path,
+        config: Callable[[], ChannelConfig],
+        users: UserStore | None = None,
+        readers: Collection[str] = (),
     ) -> None:
         self.organisation = organisation
         self._users = users
-        self._msps = msps
+        self._config = config
+        self._admitted = {organisation, *readers}
         key.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         secret = read_or_create_secret(key, lambda: secrets.token_bytes(_KEY_BYTES))
         self._metrics_token = metrics_token(key.parent)
@@ -277,6 +289,8 @@ class Authenticator:
             caller = Caller.from_creator(serialized)
         except (BadData, CopyMissing, LoginError, InvalidIdentity, PeopleError, ValueError):
             return None
+        if identity.msp_id != self.organisation:  # Another CA can give neither roles nor a colleague's name.
+            return Person(identity.msp_id, f"{identity.common_name} of {identity.msp_id}", ())
         return Person(identity.msp_id, identity.common_name, caller.roles, roles_of(caller.roles))
 
     def end(self, token: str) -> None:
@@ -304,15 +318,17 @@ class Authenticator:
         return bool(token) and secrets.compare_digest(token.encode(), self._metrics_token)
 
     def _validate_identity(self, identity: Identity) -> None:
-        if identity.msp_id != self.organisation:
-            raise LoginError(f"this is the page of {self.organisation}, and {identity.msp_id} has its own")
+        if identity.msp_id not in self._admitted:
+            raise LoginError(
+                f"this is the page of {self.organisation}, and {identity.msp_id} has its own",
+                remedy="Log in there, or ask the operator to add your MSP ID to `readers` in participant.json.",
+            )
         try:
-            self._msps()[identity.msp_id].validate(identity)
+            require_member(self._config(), identity, self._admitted)
+        except CertificateExpired as error:
+            raise LoginError(str(error), remedy="`fabric-fl enroll ENROLLMENT_ID` gets a new one.") from error
         except InvalidIdentity as error:
             raise LoginError(str(error)) from error
-        now, certificate = datetime.datetime.now(datetime.UTC), identity.certificate
-        if not certificate.not_valid_before_utc <= now <= certificate.not_valid_after_utc:
-            raise LoginError("the certificate has expired", remedy="`fabric-fl enroll ENROLLMENT_ID` gets a new one.")
 
 
 class ExpiringStore:

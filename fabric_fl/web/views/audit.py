@@ -151,12 +151,12 @@ def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> 
         task = request.path_params["task"]
         with service.snapshot() as snapshot:
             require_json(snapshot, Task, task)
+        who = person(request)
         folder = tempfile.TemporaryDirectory(prefix="fabric-fl-export-")
         try:
             file = Path(folder.name) / f"{task}.tar"
             with exporting:  # one at a time, because an export loads the disk and the peer
-                # Only a logged-in user also gets the blobs, such as models and updates.
-                organisation.export(task, file, blobs=person(request) is not None)
+                organisation.export(task, file, blobs=who is not None and who.can_read_updates)
         except BaseException:
             folder.cleanup()
             raise

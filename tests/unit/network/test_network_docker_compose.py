@@ -30,6 +30,7 @@ from fabric_fl.network.runner import runner_of
 from fabric_fl.network.store.store_profile import write_store_profiles
 from fabric_fl.network.supervision import Supervisor
 from fabric_fl.network.systemd import write_unit
+from hlf.clientfiles import write_participant_file
 
 ROOT = Path(__file__).parents[3]
 
@@ -226,6 +227,7 @@ def test_the_store_gets_no_secret_but_its_own_key_and_the_clients(home, store):
     own.mkdir()
     authority = {"url": "https://localhost:7054", "registrar": [{"enrollId": "a", "enrollSecret": "hidden"}]}
     (own / "connection.json").write_text(json.dumps({"certificateAuthorities": {"ca": authority}}))
+    write_participant_file(own, "Org1MSP", "fl", "fl", {}, readers=["AuditMSP"])
 
     write_store_profiles(Plan("fabric", Consortium.default(1), here=("org1",)), home)
 
@@ -236,6 +238,7 @@ def test_the_store_gets_no_secret_but_its_own_key_and_the_clients(home, store):
     assert profile.is_relative_to(home.root / "fabric/blobs-org1")
     assert (profile / "msp").resolve() == own / "msp"
     assert "hidden" not in (profile / "connection.json").read_text()
+    assert json.loads((profile / "participant.json").read_text())["readers"] == ["AuditMSP"]
 
 
 def test_the_stores_image_has_no_extras_but_the_large_one_also_serves(home, store, docker):

@@ -144,7 +144,8 @@ def test_a_member_that_copies_anothers_root_locks_nobody_out_and_undoes_no_revoc
         value.value = outer.SerializeToString()
 
     def readers():
-        return [reader.msp_id for reader in readers_with(chain.config, ORG2.client.identity.certificate_pem)]
+        found = readers_with(chain.config, ORG2.client.identity.certificate_pem, chain.config.organizations)
+        return [reader.msp_id for reader in found]
 
     chain.configure(copy_root)
     assert "Org2MSP" in readers()

@@ -4,8 +4,7 @@ import json
 import re
 
 import pytest
-from served_pages import ATTRIBUTES, ServedPages
-from starlette.routing import Mount
+from served_pages import ATTRIBUTES, ServedPages, routes_of
 from visitors import Visitor
 
 from fabric_fl.workspace.approvals import is_approval_required
@@ -179,20 +178,6 @@ def pages(tmp_path_factory):
     settings(folder)
     with ServedPages(None, folder, ORGANISATION, desk=Workspace(folder)) as served:
         yield served
-
-
-def routes_of(pages):
-    app = pages._server.config.app
-    while not hasattr(app, "routes"):  # behind the door
-        app = app._app
-    mounted = {route.path for route in app.routes if isinstance(route, Mount)}
-    assert mounted == {"/api/v1", "/static"}  # both read alone, as the next test sees
-    return {
-        f"{method} {route.path}": set(getattr(route.endpoint, "roles", ()))
-        for route in app.routes
-        if not isinstance(route, Mount)
-        for method in (route.methods or {"GET"}) - {"HEAD"}
-    }
 
 
 def call(pages, route, **headers):

@@ -15,6 +15,7 @@ from approvals import ask
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
+from foreign_channel import first_block
 from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
 
@@ -26,9 +27,9 @@ from fabric_fl.web.server import ListeningError, listen
 from fabric_fl.workspace.folder import Workspace
 from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
+from hlf.channel.channelconfig import ChannelConfig
 from hlf.devnet.identity import Organization
 from hlf.identity import Identity, SigningIdentity
-from hlf.msp import MSPManager
 from hlf.osutil import local_user as peer_module
 
 ORG1 = Organization.create("org1", "Org1MSP", client_attributes=ATTRIBUTES)
@@ -73,15 +74,15 @@ def test_login_link_works_for_a_user_who_is_already_logged_in(pages):
 
 
 def test_login_waits_until_the_mirror_has_the_block_that_admitted_the_organisation(pages, monkeypatch):
-    service, configurations = pages.service, [MSPManager({"Org2MSP": ORG2.msp()}), pages.msps]
+    service, configurations = pages.service, [ChannelConfig.from_block(first_block("fl", [ORG2])), pages.config]
     monkeypatch.setattr(service._follower, "following", MirrorProgress(height=3, behind=40, problem=""))
     monkeypatch.setattr(Snapshot, "meta", lambda _, name: 1)
 
-    def msps():
-        service._msps = 1, configurations.pop(0)
-        return service.msps()
+    def config():
+        service._config = 1, configurations.pop(0)
+        return service.channel_config()
 
-    monkeypatch.setattr(pages.people, "_msps", msps)
+    monkeypatch.setattr(pages.people, "_config", config)
 
     assert pages.log_in().token
     assert configurations == []
@@ -140,13 +141,13 @@ def test_a_revoked_certificate_ends_its_session_at_once(pages, session):
     serial = ORG1.client.identity.certificate.serial_number
     crl = ORG1.ca.sign_crl([(serial, datetime.datetime.now(datetime.UTC))])
 
-    pages.msps["Org1MSP"].update_crls([crl])
+    pages.config.msps["Org1MSP"].update_crls([crl])
     try:
         assert pages.get("/tasks", Cookie=pages.cookie(session)).status == 401
         with pytest.raises(LoginError, match="revoked"):
             pages.log_in()
     finally:
-        pages.msps["Org1MSP"].update_crls([])
+        pages.config.msps["Org1MSP"].update_crls([])
 
 
 def answer_to(pages, challenge: str, origin: str) -> str:

@@ -297,7 +297,7 @@ def leave(folder: Path) -> None:
                 train(copy, task)
             expected = {task: {"record": created[task], "outcome": outcome(copy, task)} for task in PROGRAMS}
             with fl.connect(copy / "org1") as me:
-                me.export_audit("guard-equal-weights", export)
+                me.export_audit("guard-corrected", export)
         (folder / "guard-export.tar.xz").write_bytes(lzma.compress(export.read_bytes(), preset=9))
         pack(home, folder / "own-code.tar.xz")
         lines = (f"{json.dumps(task)}: {json.dumps(stored)}" for task, stored in expected.items())

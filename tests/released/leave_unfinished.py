@@ -85,8 +85,8 @@ def outcome(home: Path, task: str) -> dict:
         }
 
 
-def command(home: Path, *words: str) -> None:
-    program = [sys.executable, "-P", "-m", "fabric_fl.cli", *words, "--profile", "org1"]
+def command(home: Path, *words: str, organisation: str = "org1") -> None:
+    program = [sys.executable, "-P", "-m", "fabric_fl.cli", *words, "--profile", organisation]
     subprocess.run(program, cwd=home, check=True, stdout=subprocess.DEVNULL)
 
 

@@ -1,4 +1,4 @@
-"""Tasks with version 1 of the guard, which 84b5dc81 left half done, keep that version, and their audits hold."""
+"""Tasks that a release left half done keep their version of the guard, and their audits hold."""
 
 from __future__ import annotations
 
@@ -13,16 +13,18 @@ from released_own_code import GUARDED_TASKS, check_continuation, restarted
 import fabric_fl as fl
 from fabric_fl.cli import main
 
-VERSION = Path(__file__).with_name("84b5dc81")
+GUARDS = {"84b5dc81": 1, "40148b67": 2}
+"""The release that introduced each version of the guard."""
 EAST_COUNTS = {
-    "guard-honest": [True, True, True, True],
-    "guard-corrected": [False, False, True, True],
-    "guard-equal-weights": [False, True, False, True],
-    "guard-fixed-steps": [True, True, True, True],
+    "guard-honest": {1: [1, 2, 3, 4], 2: [1, 2, 3, 4]},
+    "guard-corrected": {1: [3, 4], 2: [3, 4]},
+    "guard-equal-weights": {1: [2, 4], 2: [1, 2, 3, 4]},
+    "guard-fixed-steps": {1: [1, 2, 3, 4], 2: [1, 2, 3, 4]},
 }
-"""Whether each model has East's update.
+"""The models that have East's update, under each version of the guard.
 
 Version 1 of the guard also leaves it out if all claim one example, and allows for many examples under fixed steps.
+Version 2 does not, but that update's length of 1.1 is below its floor of 3.5.
 """
 
 
@@ -33,25 +35,32 @@ def require_holding_audit(export: Path) -> None:
     assert (verdict["holds"], verdict["recomputed"]) == (True, True)
 
 
+@pytest.fixture(scope="module", params=GUARDS)
+def version(request):
+    return Path(__file__).with_name(request.param)
+
+
 @pytest.fixture(scope="module")
-def home(tmp_path_factory):
-    with restarted(VERSION, tmp_path_factory.mktemp("released")) as home:
+def home(version, tmp_path_factory):
+    with restarted(version, tmp_path_factory.mktemp("released")) as home:
         yield home
 
 
 @pytest.mark.parametrize("task", GUARDED_TASKS)
-def test_a_half_done_task_ends_with_the_same_models_and_payments_and_its_audit_holds(home, task, tmp_path):
-    check_continuation(VERSION, home, task)
+def test_a_half_done_task_ends_with_the_same_models_and_payments_and_its_audit_holds(version, home, task, tmp_path):
+    guard = GUARDS[version.name]
+
+    check_continuation(version, home, task)
 
     with fl.connect(home / "org1") as me:
-        assert me.ledger.task(task).guard.v == 1
-        assert ["Org3MSP" in model.included for model in me.ledger.models(task)[1:]] == EAST_COUNTS[task]
+        assert me.ledger.task(task).guard.v == guard
+        assert [model.j for model in me.ledger.models(task) if "Org3MSP" in model.included] == EAST_COUNTS[task][guard]
         me.export_audit(task, tmp_path / "export.tar")
     require_holding_audit(tmp_path / "export.tar")
 
 
-def test_the_releases_own_export_holds(tmp_path):
+def test_the_releases_own_export_holds(version, tmp_path):
     export = tmp_path / "export.tar"
-    export.write_bytes(lzma.decompress((VERSION / "guard-export.tar.xz").read_bytes()))
+    export.write_bytes(lzma.decompress((version / "guard-export.tar.xz").read_bytes()))
 
     require_holding_audit(export)

@@ -12,10 +12,11 @@ from click.testing import CliRunner
 from leave_kinds import facts
 
 from fabric_fl import Participant, audit
+from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.blobs import BlobUnavailableError
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
-from fabric_fl.learning import NoData
+from fabric_fl.learning import NoData, TrainingTask
 from fabric_fl.learning.registry import CROSSED, KINDS
 from fabric_fl.models import CommittedModels
 from fabric_fl.testing import Network
@@ -80,9 +81,12 @@ def test_trees_are_exported_with_statistics_from_all_rounds_or_with_a_warning(fo
     def deleted(*_):
         raise BlobUnavailableError("ab" * 32, {})
 
+    with open_session(folder) as session:
+        needs_all_rounds = study_of(TrainingTask.from_spec(session.ledger.task("trees"))).version < 3
+
     assert export("whole.json") == (True, False)
     monkeypatch.setattr(CommittedModels, "read", deleted)
-    assert export("bare.json") == (False, True)
+    assert export("bare.json") == ((False, True) if needs_all_rounds else (True, False))
 
 
 def test_the_export_with_the_transactions_of_all_kinds_verifies(version, tasks, tmp_path):

@@ -23,9 +23,9 @@ VERSIONS = sorted(path.parent for path in RELEASED.glob("*/own-code.json"))
 
 
 @contextmanager
-def restarted(version: Path, home: Path) -> Iterator[Path]:
+def restarted(version: Path, home: Path, network: str = "own-code.tar.xz") -> Iterator[Path]:
     """Start a version's network in an empty folder, and yield that folder."""
-    with tarfile.open(version / "own-code.tar.xz") as archive:
+    with tarfile.open(version / network) as archive:
         archive.extractall(home, filter="data")
     with Network(3, directory=home, command=None):
         yield home

@@ -11,6 +11,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from bench.namespace import only_loopback
+
 
 def python_path(checkout: Path) -> dict[str, str]:
     """Return the environment variable with which Python imports fabric-fl's packages from a checkout."""
@@ -24,6 +26,8 @@ class Child:
         self, module: str, *arguments: str, folder: Path | None = None, environment: Mapping[str, str] | None = None
     ) -> None:
         command = [sys.executable, "-m", module, *arguments]
+        if module == "bench.reference":  # It starts TensorFlow Federated's executor, which listens on all interfaces.
+            command = [*only_loopback(), *command]
         self._process = subprocess.Popen(
             command, cwd=folder, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
         )

@@ -11,11 +11,12 @@ from dataclasses import replace
 from pathlib import Path
 
 from bench.fashion import data, report
-from bench.fashion.meter import can_confine_to_loopback, measure
+from bench.fashion.meter import measure
 from bench.fashion.runs import SERIES, Run
 from bench.fashion.summary import Saved
 from bench.growth import has_fabric
 from bench.masking import FLOWER
+from bench.namespace import only_loopback
 from bench.results import run_conditions
 
 _SIZES = ("rounds", "organisations", "images", "times")
@@ -140,8 +141,8 @@ def _lacking(run: Run) -> str | None:
     """Return which prerequisite of a benchmark run is missing, such as Flower or Fabric; None if there is none."""
     if run.needs_flower and _flower_variable(run) not in os.environ:
         return f"{_flower_variable(run)} names no Python with flwr[simulation], {run.library} and fabric-fl"
-    if run.needs_flower and not can_confine_to_loopback():
-        return "Ray runs only in a network namespace; install `unshare` and `/sbin/ip`, and allow user namespaces"
+    if run.needs_flower and not only_loopback():
+        return "Ray runs only in a network namespace; install `unshare`, and allow user namespaces"
     if run.engine == "fabric" and not has_fabric():
         return "Fabric's peer is not on PATH or in FABRIC_BIN"
     return None

@@ -19,6 +19,7 @@ from typing import IO, Any
 from bench import usage
 from bench.child import python_path
 from bench.fashion.runs import Run
+from bench.namespace import only_loopback
 from bench.results import ROOT
 
 _PR_SET_CHILD_SUBREAPER = 36
@@ -32,15 +33,6 @@ _OFFLINE_FLOWER = {
     "RAY_ENABLE_WINDOWS_OR_OSX_CLUSTER": "0",  # On any system, this keeps Ray on the loopback address.
 }
 _PREPARE = "from bench.fashion.job import save_first_weights; save_first_weights()"
-_ONLY_LOOPBACK = ("unshare", "--map-root-user", "--net", "sh", "-c", '/sbin/ip link set lo up && exec "$@"', "sh")
-
-
-def can_confine_to_loopback() -> bool:
-    """Return whether a process can get a network namespace with only the loopback interface, which Flower needs."""
-    try:
-        return subprocess.run([*_ONLY_LOOPBACK, "true"], capture_output=True, check=False).returncode == 0
-    except FileNotFoundError:
-        return False
 
 
 def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, Any]:
@@ -60,8 +52,10 @@ def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, An
         if run.needs_flower:
             # Without this file, Ray asks cloud providers' metadata addresses where it runs, even with statistics off.
             (folder / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
-            python = [*_ONLY_LOOPBACK, str(flower_python)]
+            python = [*only_loopback(is_required=True), str(flower_python)]
             environment |= {**_OFFLINE_FLOWER, "HOME": temporary}
+        elif run.program == "tff":  # Its executor listens on all interfaces.
+            python = [*only_loopback(), *python]
         if run.program.startswith("flower"):
             subprocess.run([*python, "-c", _PREPARE], cwd=folder, env=environment, check=True, timeout=limit_s)
         if run.program in ("flower-app", "own-pytorch"):  # That environment may have fabric-fl from another checkout.

@@ -7,8 +7,8 @@ import sys
 from contextlib import suppress
 
 import numpy as np
-from own_network import own_network
 
+from bench.namespace import only_loopback
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.tff.runtime import libraries
 
@@ -57,7 +57,7 @@ def run_program(script, folder, *arguments, given=None):
     """
     (folder / "given").write_text(given or "")
     with (folder / "given").open() as read, (folder / "out").open("w") as out, (folder / "err").open("w") as err:
-        command = [*own_network(), sys.executable, "-W", "ignore", "-c", script, *map(str, arguments)]
+        command = [*only_loopback(), sys.executable, "-W", "ignore", "-c", script, *map(str, arguments)]
         program = subprocess.Popen(command, stdin=read, stdout=out, stderr=err, start_new_session=True)
         try:
             status = program.wait()

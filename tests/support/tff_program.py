@@ -14,8 +14,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from threading import Thread
 
-from own_network import own_network
-
+from bench.namespace import only_loopback
 from hlf.osutil import child_process
 from hlf.osutil.ports import free_ports
 
@@ -33,7 +32,9 @@ def isolated_executor():
     with ExitStack() as stack:
         path = Path(stack.enter_context(TemporaryDirectory())) / "executor"
         program = Path(tff.__file__).parent / "data" / "worker_binary"
-        relay = child_process.start([*own_network(), sys.executable, __file__, str(program), str(path)], as_group=True)
+        relay = child_process.start(
+            [*only_loopback(), sys.executable, __file__, str(program), str(path)], as_group=True
+        )
         stack.callback(child_process.end, relay)
         channel = grpc.insecure_channel(f"unix:{path}", _OPTIONS)  # Left open, because TFF's finalisers use it.
         grpc.channel_ready_future(channel).result(timeout=300)

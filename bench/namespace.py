@@ -4,25 +4,29 @@ from __future__ import annotations
 
 import fcntl
 import os
-import shutil
 import socket
 import struct
 import subprocess
 import sys
-from functools import cache
 
 _SIOCSIFFLAGS = 0x8914  # see netdevice(7)
 _IFF_UP = 1
 
 
-@cache
-def own_network() -> tuple[str, ...]:
-    """Return the words to put before a command; none if the system lets this user create no namespace."""
+def only_loopback(*, is_required: bool = False) -> tuple[str, ...]:
+    """Return the words to put before a command.
+
+    If this user may create no namespace, there are none. With `is_required`, the command then fails instead.
+    """
     as_root = () if os.geteuid() == 0 else ("--map-root-user",)
     prefix = ("unshare", "--net", *as_root, sys.executable, "-I", "-S", __file__)
-    if shutil.which("unshare") and subprocess.run([*prefix, "true"], capture_output=True, check=False).returncode == 0:
+    if is_required:
         return prefix
-    return ()
+    try:
+        subprocess.run([*prefix, "true"], capture_output=True, check=True)
+    except (FileNotFoundError, subprocess.CalledProcessError):
+        return ()
+    return prefix
 
 
 if __name__ == "__main__":

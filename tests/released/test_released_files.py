@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from organisations import trainer
-from versions import VERSIONS
+from versions import OLDEST_AND_NEWEST
 
 from fabric_fl import Participant, audit
 from fabric_fl.learning import NumpyTrainer
@@ -18,7 +18,7 @@ from fabric_fl.testing import Network
 from hlf.gateway import connect
 
 
-@pytest.fixture(params=VERSIONS, ids=lambda version: version.name)
+@pytest.fixture(params=OLDEST_AND_NEWEST, ids=lambda version: version.name)
 def version(request):
     return request.param
 

@@ -1,8 +1,8 @@
-"""A pytest plugin: how long each file of tests took, on the clock and in processor time.
+"""A pytest plugin: with `--note-durations`, measure each file of tests, on the clock and in processor time.
 
-Processor time includes all processes that the tests started, and hardly depends on what else the machine does. The
-summary names the longest files. `--note-durations` adds the figures to build/test-durations.json. Run as a program, for
-`make test-durations`, this copies them into tests/durations.json, which divides the tests into parts.
+Processor time includes all processes that the tests started, and hardly depends on what else the machine does.
+Sampling it slows the tests down. The summary names the longest files, and build/test-durations.json gets all figures.
+Run as a program, for `make test-durations`, this copies them into tests/durations.json, which divides the tests.
 """
 
 from __future__ import annotations
@@ -45,8 +45,7 @@ class Durations:
         file["processor_s"] += getattr(report, "processor_s", 0.0)
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        if terminalreporter.config.option.note_durations:
-            _write(REPORT, _read(REPORT) | self._files)
+        _write(REPORT, _read(REPORT) | self._files)
         if len(self._files) <= _SHOWN:
             return
         longest = sorted(self._files.items(), key=lambda file: file[1]["processor_s"], reverse=True)
@@ -75,6 +74,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    if not config.option.note_durations:
+        return
     is_worker = hasattr(config, "workerinput")
     if is_worker or not config.getoption("numprocesses", None):
         cleanup = ExitStack()
@@ -88,7 +89,7 @@ def main() -> None:
     """Copy the noted processor times into tests/durations.json, and drop the files that no longer exist."""
     noted = {name.removeprefix("tests/"): round(times["processor_s"], 1) for name, times in _read(REPORT).items()}
     if not noted:
-        sys.exit("No test has been timed in this checkout. Run .ci/run, or some of its parts, first.")
+        sys.exit("No test has been timed in this checkout. Run some with TEST_OPTIONS=--note-durations first.")
     _write(KEPT, {name: seconds for name, seconds in (_read(KEPT) | noted).items() if (TESTS / name).exists()})
     print(f"tests/{KEPT.name} has the new times of {len(noted)} files.")
 

@@ -1,6 +1,7 @@
 """A pytest plugin that divides the files of tests into parts, by their times in tests/durations.json.
 
 Each file is `quick`, or in one part of `rest` or `libraries`. `--part=rest` runs all the parts `rest-1`, `rest-2`, ….
+`--part=core` runs the quick files, those that are only a little slower, and the stored files of every release.
 """
 
 from __future__ import annotations
@@ -13,20 +14,15 @@ from pathlib import Path
 import pytest
 from durations import KEPT, TESTS
 
-NETWORKS = (
-    "integration/test_buttons_browser.py",
-    "integration/test_masked_network.py",
-    "integration/test_network_tables.py",
-    "integration/test_sdk_tff.py",
-    "released/test_released_files.py",
-)
-"""Files that start real networks and are among the quick tests all the same."""
-COUNTS = {"rest": 4, "libraries": 2}
+NETWORKS = ("integration/test_core_alone.py", "released/test_released_files.py")
+"""Files that start networks and are quick all the same: the README's job with TensorFlow Federated, and two releases."""
+COUNTS = {"rest": 5, "libraries": 2}
 """The number of parts of each kind of slow test. `.ci/run` and `make help` name them."""
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
 LIMIT_S = 780
 """The processor time of a part that ends within ten minutes on two cores."""
-_QUICK_S = 4
+_QUICK_S = 1.5
+_CORE_S = 4
 _UNMEASURED_S = 20  # what a new slow file is assumed to take
 
 
@@ -42,11 +38,11 @@ def files() -> list[str]:
     return sorted(path.relative_to(TESTS).as_posix() for path in found if "node_modules" not in path.parts)
 
 
-def kind_of(file: str) -> str:
+def kind_of(file: str, quick_s: float = _QUICK_S) -> str:
     """Return "quick", "rest" or "libraries". A file that was never measured is quick, unless it starts networks."""
     if file.startswith("libraries/"):
         return "libraries"
-    is_slow = file.startswith(("integration/", "conformance/")) or measured().get(file, 0) > _QUICK_S
+    is_slow = file.startswith(("integration/", "conformance/")) or measured().get(file, 0) > quick_s
     return "rest" if is_slow and file not in NETWORKS else "quick"
 
 
@@ -91,11 +87,14 @@ def divided() -> dict[str, str]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--part", choices=(*COUNTS, *PARTS), required=True, help="which files of tests to run")
+    parser.addoption("--part", choices=(*COUNTS, *PARTS, "core"), required=True, help="which files of tests to run")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
     if not collection_path.is_relative_to(TESTS):
         return None
-    part = divided().get(collection_path.relative_to(TESTS).as_posix())
+    file = collection_path.relative_to(TESTS).as_posix()
+    part = divided().get(file)
+    if part and config.option.part == "core":
+        return None if kind_of(file, _CORE_S) == "quick" or file.startswith("released/test_released_files") else True
     return True if part and config.option.part not in (part, part.partition("-")[0]) else None

@@ -10,7 +10,7 @@ import parts
 import pytest
 from process_time import Family
 
-REMEDY = "Run .ci/run, or the parts with the new files, and then `make test-durations`."
+REMEDY = "Run the new files with `--note-durations`, and then `make test-durations`."
 
 
 def test_the_quick_tests_name_only_files_that_exist():
@@ -18,7 +18,7 @@ def test_the_quick_tests_name_only_files_that_exist():
 
 
 def test_measured_durations_decide_which_files_are_slow(monkeypatch):
-    monkeypatch.setattr(parts, "measured", lambda: {"unit/test_a.py": 4.1, "unit/test_b.py": 0.3})
+    monkeypatch.setattr(parts, "measured", lambda: {"unit/test_a.py": 1.6, "unit/test_b.py": 0.3})
     names = ("unit/test_a.py", "unit/test_b.py", "unit/test_new.py", "integration/test_new.py", parts.NETWORKS[0])
 
     assert [parts.kind_of(name) for name in names] == ["rest", "quick", "quick", "rest", "quick"]
@@ -30,6 +30,19 @@ def test_each_file_runs_in_exactly_one_part(names):
 
     for file in parts.files():
         assert sum(not parts.pytest_ignore_collect(parts.TESTS / file, config) for config in configs) == 1, file
+
+
+def test_the_core_has_slower_files_than_the_quick_tests(monkeypatch):
+    file, config = "unit/test_parts.py", SimpleNamespace(option=SimpleNamespace(part="core"))
+    parts.divided()  # It is cached, and must not see the times below.
+
+    for seconds, is_ignored in ((3.9, None), (4.1, True)):
+        monkeypatch.setattr(parts, "measured", {file: seconds}.copy)
+        assert parts.pytest_ignore_collect(parts.TESTS / file, config) is is_ignored
+
+
+def test_processor_time_is_sampled_only_if_durations_are_noted(pytestconfig):
+    assert (f"TIMED_BY_TESTS_{os.getpid()}" in os.environ) == pytestconfig.option.note_durations
 
 
 def test_nearly_every_file_has_a_measured_duration():

@@ -109,6 +109,7 @@ nav:
           - custom-trainers.md
       - Networks:
           - profile.md
+          - ports.md
           - devnet.md
           - environment.md
       - Protocol:

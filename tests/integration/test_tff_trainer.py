@@ -132,6 +132,18 @@ def test_training_with_dropout_repeats_bit_by_bit(description):
     assert digest_of(TFFTrainer(data()).train(task_of(dropped), dropped.initial, 7)) == first
 
 
+def test_a_wrapped_stateful_layer_starts_each_round_empty():
+    keras = libraries().tf.keras
+    steps = keras.layers.Reshape((1, FEATURES, 1), batch_input_shape=(8, FEATURES))
+    wrapped = keras.layers.TimeDistributed(keras.layers.SimpleRNN(1, stateful=True))
+    described = describe_keras_model(keras.Sequential([steps, wrapped, keras.layers.Flatten()]), "mean_squared_error")
+    trainer = TFFTrainer(data())
+
+    first, again = (trainer.train(task_of(described), described.initial, 7) for _ in range(2))
+
+    assert digest_of(first) == digest_of(again)
+
+
 SCRIPT = """
 import os, signal, sys
 from threading import Thread

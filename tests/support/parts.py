@@ -15,7 +15,7 @@ import pytest
 from durations import KEPT, TESTS
 
 NETWORKS = ("integration/test_core_alone.py", "released/test_released_files.py")
-"""Files that start networks and are quick all the same: the README's job with TensorFlow Federated, and two releases."""
+"""Quick files that start networks: the README's job with TensorFlow Federated, and two releases."""
 COUNTS = {"rest": 5, "libraries": 2}
 """The number of parts of each kind of slow test. `.ci/run` and `make help` name them."""
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))

@@ -32,10 +32,8 @@ def isolated_executor():
     with ExitStack() as stack:
         path = Path(stack.enter_context(TemporaryDirectory())) / "executor"
         program = Path(tff.__file__).parent / "data" / "worker_binary"
-        relay = child_process.start(
-            [*only_loopback(), sys.executable, __file__, str(program), str(path)], as_group=True
-        )
-        stack.callback(child_process.end, relay)
+        relay = [*only_loopback(), sys.executable, __file__, str(program), str(path)]
+        stack.callback(child_process.end, child_process.start(relay, as_group=True))
         channel = grpc.insecure_channel(f"unix:{path}", _OPTIONS)  # Left open, because TFF's finalisers use it.
         grpc.channel_ready_future(channel).result(timeout=300)
 

@@ -19,6 +19,7 @@ from fabric_fl.learning.tff.client_update import Batches, ClientUpdate, Reader, 
 from fabric_fl.learning.tff.computation import ComputationSession, as_computation
 from fabric_fl.learning.tff.io_spec import Streamed
 from fabric_fl.learning.tff.runtime import tensorflow, trace_function
+from fabric_fl.learning.tff.stateful import reset_states
 from fabric_fl.learning.trainer import TrainingTask
 from fl_chaincode.specification import SCAFFOLD
 from hlf.osutil.portability import cores
@@ -72,7 +73,7 @@ class TrainingComputation:
         self._options = hyper_parameters(task)
 
         def train(initial: Any, data: Any, *others: Any) -> Any:
-            keras_model.reset_states()
+            reset_states(keras_model)
             return update(initial, reader or data, *others)
 
         weights = [tf.TensorSpec(variable.shape, variable.dtype) for variable in keras_model.weights]

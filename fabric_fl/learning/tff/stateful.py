@@ -36,6 +36,13 @@ def _any_batch(shape: Any) -> Any:
     return {**shape, "items": _any_batch(shape["items"])} if isinstance(shape, dict) else [None, *shape[1:]]
 
 
+def reset_states(keras_model: Any) -> None:
+    """Empty the state of every stateful layer. The model's own method misses those within `TimeDistributed`."""
+    for layer in keras_model._flatten_layers():
+        if layer.stateful and hasattr(layer, "states"):
+            layer.reset_states()
+
+
 def require_batch_size(task: TrainingTask, keras_model: Any) -> None:
     """Reject a task in which a stateful model cannot be trained.
 

@@ -32,7 +32,7 @@ def on_event(event, arguments):
         name = f"/proc/self/fd/{name}" if isinstance(name, int) else os.fsdecode(name)
         with suppress(OSError):
             path = Path(f"/proc/self/fd/{dir_fd}" if dir_fd >= 0 else "", name).resolve()
-            if path.is_file() and is_open_to_others(path, READ, NOTES.parent):
+            if path.parent.name != "__pycache__" and path.is_file() and is_open_to_others(path, READ, NOTES.parent):
                 note("file", bytes(path) + b"\0" + path.read_bytes())
 
 

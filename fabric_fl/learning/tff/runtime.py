@@ -106,6 +106,8 @@ def tensorflow() -> Any:
     os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "3")
     # oneDNN, Intel's library of fast kernels, is off by default on older processors. It triples large layers' speed.
     os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")
+    # Otherwise oneDNN compiles a convolution's gradient anew in each step.
+    os.environ.setdefault("TF_MKL_OPTIMIZE_PRIMITIVE_MEMUSE", "0")
     try:
         # TensorFlow takes this one function from JAX, to convert JAX's models; importing JAX takes a third of a second.
         with importing(), stub_module("jax", "xla_computation"):

@@ -41,6 +41,10 @@ TIMEOUT_S = 10.0
 _BACKOFF_S = 15.0
 """Seconds for which no requests are sent to a store after a timeout."""
 _ACCESS_DENIED_STATUSES = (401, 403, 407)
+_MEMBERS_ONLY = (
+    f"{BlobRefusedError.remedy} fabric-fl's own store admits members, whom a majority adds with "
+    "`fabric-fl consortium vote add`, and the `readers` in its owner's participant.json."
+)
 _BROKEN_CONNECTION_ERRORS = {"ConnectionError", "ClientConnectionError", "ClientPayloadError", "ConnectionClosedError"}
 """The base classes by which Python, aiohttp and botocore report a connection that broke."""
 
@@ -443,7 +447,10 @@ class Remote:
             error = error.__cause__
         status = getattr(error, "status", None)
         if isinstance(error, PermissionError) or status in _ACCESS_DENIED_STATUSES:
-            return BlobRefusedError(f"{self} denies read access{f' (status {status})' if status else ''}")
+            remedy = _MEMBERS_ONLY if status == http.HTTPStatus.FORBIDDEN else None
+            return BlobRefusedError(
+                f"{self} denies read access{f' (status {status})' if status else ''}", remedy=remedy
+            )
         if isinstance(status, int) and status in http.HTTPStatus._value2member_map_:
             return BlobUnreachableError(f"{self} answers with status {status}, {http.HTTPStatus(status).phrase}")
         return BlobUnreachableError(

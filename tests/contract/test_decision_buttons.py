@@ -165,7 +165,8 @@ def test_members_page_lists_contacts_and_shows_motions_as_questions(pages, marke
     person = Visitor(pages)
     said = re.sub(r"\s+", " ", person.read("/members").said)
 
-    assert "Shall Org4MSP be suspended, so that it cannot write to the ledger? For it: Org1MSP ." in said
+    question = "Shall Org4MSP be suspended, so that it cannot write to the ledger or read the members' stores?"
+    assert f"{question} For it: Org1MSP ." in said
     assert "2 more votes decide." in said
     assert "Ward 3 <b>, ward3@hospital.example" in said
     assert "/participants" in pages.get("/members").text  # each has its page, as ever

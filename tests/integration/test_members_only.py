@@ -11,6 +11,8 @@ from served_pages import RunningPages
 from served_store import serving
 from waiting import wait_for
 
+from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError
+from fabric_fl.jobs.stores import store_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.testing import ALL_ROLES, Network
 from fabric_fl.web.auth.login_client import LoginError
@@ -69,8 +71,15 @@ def test_a_store_follows_the_consortium_also_while_contracts_are_down(stack, tmp
         expect(503, 200, 503, 503, seconds=60)  # One could now be founded unnoticed.
         network.start("fl-org2")
         network.wait_until_ready()
+
+    with serving(network, tmp_path) as store:
+        assert statuses(store) == [503, 200, 503, 503]  # It has a blob, so its peer may only be behind.
         ledgers = founded(stack, network)
         expect(200, 200, 200, 403)  # org4 has only registered.
+        others = {"Org2MSP": store_of(store.settings("org4"), "Org2MSP", store.url)}
+        with pytest.raises(BlobUnavailableError) as refusal:
+            BlobReader(BlobStore(tmp_path / "own"), others).fetch(store.add(b"a model"), 7, others)
+        assert "consortium vote add" in refusal.value.remedy
 
         decide("admit", "Org4MSP", operator="Org1MSP")
         expect(200, 200, 200, 200)

@@ -6,6 +6,7 @@ import logging
 import threading
 from collections.abc import Collection
 from functools import partial
+from pathlib import Path
 
 from fabric_fl.ledger.admission import member_organisations
 from hlf.errors import FabricError
@@ -25,7 +26,8 @@ class MemberList:
     """The organisations that a store serves: its own, the consortium's members, and the operator's `readers`.
 
     While no contract answers, the last list stays in force. Before `consortium init` there can be no task, and the
-    whole channel is served, but only for as long as the contract confirms that.
+    whole channel is served, but only for as long as the contract confirms that. A store that already had blobs does not
+    believe it: its peer may be copying the chain anew.
     """
 
     def __init__(self, profile: ConnectionProfile) -> None:
@@ -33,6 +35,7 @@ class MemberList:
         self._named = {profile.msp_id, *profile.participant.readers}
         self._members: frozenset[str] | None = None
         self._is_before_init = False
+        self._was_empty = not any(Path(profile.participant.store).glob("[0-9a-f]" * 64))
         self._is_stale = threading.Event()
         self._has_failed = False
 
@@ -56,7 +59,7 @@ class MemberList:
 
     def _keep_fresh(self) -> None:
         while True:
-            self._is_stale.wait(_RETRY_S if self._has_failed or self._is_before_init else _REFRESH_S)
+            self._is_stale.wait(_RETRY_S if self._has_failed or self._members is None else _REFRESH_S)
             self._is_stale.clear()
             self._refresh()
 
@@ -75,7 +78,7 @@ class MemberList:
         if members is not None and (members != self._members or self._has_failed):
             self._members = members
             _log.info("the members are %s", ", ".join(sorted(members)))
-        self._is_before_init = self._members is None  # A peer that copies the chain anew must not reopen the store.
+        self._is_before_init = self._members is None and self._was_empty
         self._has_failed = False
 
 

@@ -7,6 +7,7 @@ from fabric_fl.ledger.memory import MemoryLedger
 from fl_chaincode.caller import Caller
 
 
+@pytest.mark.timeout(60)  # It waits for each step's event.
 @pytest.mark.parametrize(
     ("steps", "expected"),
     [

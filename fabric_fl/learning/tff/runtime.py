@@ -108,6 +108,8 @@ def tensorflow() -> Any:
     os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")
     # Otherwise oneDNN compiles a convolution's gradient anew in each step.
     os.environ.setdefault("TF_MKL_OPTIMIZE_PRIMITIVE_MEMUSE", "0")
+    # Otherwise the thread that calls a kernel wakes another for its share of the work, and only waits.
+    os.environ.setdefault("TF_ONEDNN_THREADPOOL_USE_CALLER_THREAD", "true")
     try:
         # TensorFlow takes this one function from JAX, to convert JAX's models; importing JAX takes a third of a second.
         with importing(), stub_module("jax", "xla_computation"):

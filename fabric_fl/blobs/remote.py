@@ -43,7 +43,7 @@ _BACKOFF_S = 15.0
 _ACCESS_DENIED_STATUSES = (401, 403, 407)
 _MEMBERS_ONLY = (
     f"{BlobRefusedError.remedy} fabric-fl's own store admits members, whom a majority adds with "
-    "`fabric-fl consortium vote add`, and the `readers` in its owner's participant.json."
+    "`fabric-fl consortium vote add MSP_ID`, and the `readers` in its owner's participant.json."
 )
 _BROKEN_CONNECTION_ERRORS = {"ConnectionError", "ClientConnectionError", "ClientPayloadError", "ConnectionClosedError"}
 """The base classes by which Python, aiohttp and botocore report a connection that broke."""

@@ -107,7 +107,8 @@ class ClientUpdate:
         self._loss = make_loss(task.loss)
         self._optimizer = make_optimizer(task.optimizer, task.learning_rate, task.settings)
         self._tff_model = None if input_spec is None else _inlined_tff_model(keras_model, task.loss, input_spec)
-        self._in_place = task.optimizer == "sgd" and keras_model.count_params() > _IN_PLACE_WEIGHTS
+        size = sum(variable.shape.num_elements() for variable in self.trained)
+        self._in_place = task.optimizer == "sgd" and size > _IN_PLACE_WEIGHTS
         self._mu = task.mu
 
     def forward(self, examples: Sequence[Any], *, training: bool) -> tuple[Any, Any]:

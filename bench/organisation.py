@@ -28,7 +28,7 @@ def main() -> None:
     folder, index = sys.argv[1], int(sys.argv[2])
     steps: list[tuple[str, int, float]] = []
     data, holdout = examples(index, EXAMPLES), examples(100 + index, HOLDOUT)
-    # With SGD, this path equals TFF's own round up to quantisation; see tests/integration/test_tff_parity.py.
+    # With SGD, this trainer equals TFF's own round up to quantisation; see tests/integration/test_tff_parity.py.
     trainer = TFFTrainer(data, holdout=holdout)
     libraries()
 

@@ -159,6 +159,7 @@ def _algorithm(name: str, label: str, split: str, rate: float, server: Any = Non
         **({} if server is None else {"server": server}),
     }
     rounds = CONVERGENCE_ROUNDS[split]
+    # `path` has no effect, but the saved results have it among their settings.
     return Run(
         name, label, fields=fields, options={"path": "in-process"}, has_processes=False, split=split, rounds=rounds
     )

@@ -42,8 +42,8 @@ _BACKOFF_S = 15.0
 """Seconds for which no requests are sent to a store after a timeout."""
 _ACCESS_DENIED_STATUSES = (401, 403, 407)
 _MEMBERS_ONLY = (
-    f"{BlobRefusedError.remedy} fabric-fl's own store admits members, whom a majority adds with "
-    "`fabric-fl consortium vote add MSP_ID`, and the `readers` in its owner's participant.json."
+    f"{BlobRefusedError.remedy} fabric-fl's own store admits only members, and the `readers` in its owner's "
+    "participant.json. A majority adds a member with `fabric-fl consortium vote add MSP_ID`."
 )
 _BROKEN_CONNECTION_ERRORS = {"ConnectionError", "ClientConnectionError", "ClientPayloadError", "ConnectionClosedError"}
 """The base classes by which Python, aiohttp and botocore report a connection that broke."""

@@ -55,6 +55,16 @@ def statuses(store, callers=("org1", "org2", "org3", "org4")):
     return [status for status, _ in answers]
 
 
+def test_an_open_store_closes_to_outsiders_once_the_consortium_is_founded(stack, tmp_path):
+    network = stack.enter_context(Network(4, endorsing=2, environment=FOUNDERS, time_limit=300))
+    store = stack.enter_context(serving(network, tmp_path))
+    wait_for(lambda: statuses(store) == [200, 200, 200, 200], SOON_S, 0.2)
+
+    founded(stack, network)
+
+    wait_for(lambda: statuses(store) == [200, 200, 200, 403], SOON_S, 0.2)
+
+
 def test_a_store_follows_the_consortium_also_while_contracts_are_down(stack, tmp_path):
     network = stack.enter_context(Network(4, endorsing=3, environment=FOUNDERS, time_limit=300))
 
@@ -74,6 +84,7 @@ def test_a_store_follows_the_consortium_also_while_contracts_are_down(stack, tmp
 
     with serving(network, tmp_path) as store:
         assert statuses(store) == [503, 200, 503, 503]  # It has a blob, so its peer may only be behind.
+        wait_for(lambda: "the peer knows no consortium" in store.log.read_text())
         ledgers = founded(stack, network)
         expect(200, 200, 200, 403)  # org4 has only registered.
         others = {"Org2MSP": store_of(store.settings("org4"), "Org2MSP", store.url)}

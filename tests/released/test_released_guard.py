@@ -24,7 +24,7 @@ EAST_COUNTS = {
 """The models that have East's update, under each version of the guard.
 
 Version 1 of the guard also leaves it out if all claim one example, and allows for many examples under fixed steps.
-Version 2 does not, but that update's length of 1.1 is below its floor of 3.5.
+Version 2 does neither. Under fixed steps, it still includes East's update, whose length of 1.1 is below the floor, 3.5.
 """
 
 

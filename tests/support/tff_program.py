@@ -1,7 +1,7 @@
 """TensorFlow Federated's own executor, as an oracle.
 
-That program listens on all interfaces. So it runs in its own network namespace, beside this file, which relays
-connections to it from a Unix socket in a private folder.
+That program listens on all interfaces. So it runs in its own network namespace, if this user may create one. This
+file runs beside it, and relays connections to it from a Unix socket in a private folder.
 """
 
 from __future__ import annotations

@@ -31,8 +31,8 @@ def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
         return f"  {shlex.join(('fabric-fl', *words, '--profile', shown(folders[msp_id])))}"
 
     lines = [
-        f"New on the channel: {', '.join(newcomer.name for newcomer in newcomers)}. A newcomer validates, votes and "
-        "reads the members' stores once it has registered, and a majority has voted for it:"
+        f"New on the channel: {', '.join(newcomer.name for newcomer in newcomers)}. A newcomer can train, validate "
+        "and vote once it has registered, and a majority has voted for it:"
     ]
     uninvited = [newcomer for newcomer in newcomers if newcomer.msp_id not in admitted]
     if not uninvited:

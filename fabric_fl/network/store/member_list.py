@@ -68,18 +68,23 @@ class MemberList:
             profile = ConnectionProfile.load(self._file)
             self._named = {profile.msp_id, *profile.participant.readers}
             members = _ask_for_members(profile)
+            if members is None and not self._was_empty:
+                self._note_failure("the store has blobs, but the peer knows no consortium yet")
+                return
         except Exception as error:  # noqa: BLE001 -- if this thread ended, former members could go on reading
-            self._is_before_init = False
-            if not self._has_failed:
-                reason = error.message if isinstance(error, FabricError) else repr(error)
-                _log.warning("waiting for the contract to list the consortium's members: %s", reason)
-            self._has_failed = True
+            self._note_failure(error.message if isinstance(error, FabricError) else repr(error))
             return
         if members is not None and (members != self._members or self._has_failed):
             self._members = members
             _log.info("the members are %s", ", ".join(sorted(members)))
-        self._is_before_init = self._members is None and self._was_empty
+        self._is_before_init = self._members is None
         self._has_failed = False
+
+    def _note_failure(self, reason: str) -> None:
+        if not self._has_failed:
+            _log.warning("waiting for the contract to list the consortium's members: %s", reason)
+        self._is_before_init = False
+        self._has_failed = True
 
 
 def _ask_for_members(profile: ConnectionProfile) -> frozenset[str] | None:

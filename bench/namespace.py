@@ -14,9 +14,9 @@ _IFF_UP = 1
 
 
 def only_loopback(*, is_required: bool = False) -> tuple[str, ...]:
-    """Return the words to put before a command.
+    """Return the prefix that runs a command in a network namespace with only loopback.
 
-    If this user may create no namespace, there are none. With `is_required`, the command then fails instead.
+    If this user cannot create one, the prefix is empty. With `is_required`, it is never empty, so the command fails.
     """
     as_root = () if os.geteuid() == 0 else ("--map-root-user",)
     prefix = ("unshare", "--net", *as_root, sys.executable, "-I", "-S", __file__)

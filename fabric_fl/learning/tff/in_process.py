@@ -56,7 +56,7 @@ class ClientRunner(Protocol):
 class TrainingComputation:
     """A model's training loop as a TFF computation.
 
-    It holds neither weights nor data. So, unless it is streamed, several organisations can run it at once.
+    Each run gets weights and data as arguments. So several organisations can run it at once, unless it streams data.
 
     Args:
         task: The task's training settings.
@@ -78,7 +78,8 @@ class TrainingComputation:
 
         weights = [tf.TensorSpec(variable.shape, variable.dtype) for variable in keras_model.weights]
         indices = tf.TensorSpec((None,), tf.int64)
-        self._traced = trace_function(  # It is kept, because TensorFlow can call the reader only while it exists.
+        # Keep the traced function: TensorFlow drops its callback to the reader when the function is deleted.
+        self._traced = trace_function(
             train,
             weights,
             () if streamed else spec,
@@ -114,7 +115,7 @@ class ComputationRunner:
 
     Args:
         task: The task's training settings.
-        computation: Returns the computation. That takes seconds, which an organisation that only scores can save.
+        computation: Builds the computation. It is called on first use, because tracing can take seconds.
     """
 
     def __init__(self, task: TrainingTask, computation: Callable[[], TrainingComputation]) -> None:

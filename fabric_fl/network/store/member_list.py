@@ -26,8 +26,8 @@ class MemberList:
     """The organisations that a store serves: its own, the consortium's members, and the operator's `readers`.
 
     While no contract answers, the last list stays in force. Before `consortium init` there can be no task, and the
-    whole channel is served, but only for as long as the contract confirms that. A store that already had blobs does not
-    believe it: its peer may be copying the chain anew.
+    whole channel is served, but only for as long as the contract confirms that. A store that starts with blobs stays
+    closed to the channel, because a consortium may exist in blocks that its peer has not yet received.
     """
 
     def __init__(self, profile: ConnectionProfile) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import resource
 import subprocess
 import sys
 import tarfile
@@ -160,15 +159,19 @@ def test_updates_past_the_horizon_count_as_expired_for_the_limit(
         assert export(network, "fl", "long", tmp_path / "a.tar", reader_of(tasks, "Org2MSP")).blobs == 7
 
 
+WITH_SMALL_FILES = """
+import resource, runpy
+resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
+runpy.run_module("fabric_fl.cli", run_name="__main__")
+"""
+
+
 def test_verify_rebuilds_the_ledger_in_the_temporary_folder_and_reports_a_lack_of_space(
     exported: Path, tmp_path: Path
 ) -> None:
-    def limit_files() -> None:
-        resource.setrlimit(resource.RLIMIT_FSIZE, (100_000, 100_000))
-
-    command = [sys.executable, "-B", "-m", "fabric_fl.cli", "audit", "verify", exported]
+    command = [sys.executable, "-B", "-c", WITH_SMALL_FILES, "audit", "verify", exported]
     environment = os.environ | {"TMPDIR": str(tmp_path)}
-    done = subprocess.run(command, env=environment, preexec_fn=limit_files, capture_output=True, text=True, check=False)
+    done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
     assert done.returncode == 4
     assert done.stderr.startswith(f"error FL-AUDIT-DISK: cannot keep the channel's blocks in {tmp_path}: ")
     assert not list(tmp_path.iterdir())

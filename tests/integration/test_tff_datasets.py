@@ -69,9 +69,8 @@ def test_a_frozen_split_of_a_dataset_stays_the_same_for_every_seed(records, free
     assert [set(source.read(seed, 1, None, None).x.argmax(axis=1)) for seed in (1, 2)] == [expected] * 2
 
 
-@pytest.mark.parametrize("path", ["in-process", "executor"])
-def test_each_round_trains_on_another_sample(records, line, path):
-    trainer = TFFTrainer(records.shuffle(COUNT).take(8).batch(8), path=path)
+def test_each_round_trains_on_another_sample(records, line):
+    trainer = TFFTrainer(records.shuffle(COUNT).take(8).batch(8))
     rounds = [moved(trainer, line, seed) for seed in (1, 2, 3, 1)]
     trainer.close()
 

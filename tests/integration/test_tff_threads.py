@@ -133,15 +133,14 @@ def test_training_never_switches_keras_to_its_tensorflow_1_classes(monkeypatch, 
     assert all(asked)
 
 
-@pytest.mark.parametrize("path", ["executor", "in-process"])
-def test_a_weight_of_two_equals_a_duplicated_example(path):
+def test_a_weight_of_two_equals_a_duplicated_example():
     x, y = data(6)
     described = describe_keras_model(model(3), "binary_crossentropy")
 
     def step_of(size, *given, **options):
         # one batch of all, with a rate that makes the sum of what its mean over `size` examples gives
         task = task_of(described, learning_rate=str(0.01 * size), epochs=1, batch_size=100)
-        return TFFTrainer(given, path=path, **options).train(task, described.initial, 1).delta.flat()
+        return TFFTrainer(given, **options).train(task, described.initial, 1).delta.flat()
 
     weights = np.array([2, 1, 1, 1, 1, 1])
     twice = step_of(7, np.vstack([x, x[:1]]), np.append(y, y[0]))

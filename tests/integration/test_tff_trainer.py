@@ -236,10 +236,9 @@ def test_training_lowers_every_kind_of_loss(loss, outputs, activation):
 def test_weights_that_are_not_trained_stay(description):
     layers = libraries().tf.keras.layers
     frozen = describe_keras_model(keras_model(layers.Dense(5, trainable=False)), "binary_crossentropy")
-    for path in ("in-process", "executor"):
-        delta = TFFTrainer(data(), path=path).train(task_of(frozen), frozen.initial, 1).delta
-        assert not delta.arrays()[0].any()
-        assert delta.arrays()[2].any()
+    delta = TFFTrainer(data()).train(task_of(frozen), frozen.initial, 1).delta
+    assert not delta.arrays()[0].any()
+    assert delta.arrays()[2].any()
 
 
 x, y = data()
@@ -280,12 +279,11 @@ def test_an_empty_or_odd_dataset_is_refused(description):
         TFFTrainer({})
 
 
-@pytest.mark.parametrize("path", ["in-process", "executor"])
-def test_training_that_diverges_is_an_error_and_not_an_update(path):
+def test_training_that_diverges_is_an_error_and_not_an_update():
     description = describe_keras_model(keras_model(activation=None), "mean_squared_error")
     task = task_of(description, learning_rate="1000000", epochs=30)
     with pytest.raises(TrainingError, match="FL-TRAIN-DIVERGED"):
-        TFFTrainer((x * 1e6, y * 1e6), path=path).train(task, description.initial, 1)
+        TFFTrainer((x * 1e6, y * 1e6)).train(task, description.initial, 1)
 
 
 def test_check_rejects_a_numpy_model():
@@ -407,16 +405,14 @@ def test_a_trainer_works_on_after_tff_traced_a_model_of_its_own(description, sha
     assert trainer.evaluate(task, description.initial)["loss"] > 0
 
 
-@pytest.mark.parametrize(
-    ("algorithm", "path"), [("fedprox", "executor"), ("fedprox", "in-process"), ("scaffold", "executor")]
-)
-def test_fedprox_scaffold_and_a_decay_change_the_steps_as_they_do_with_numpy(algorithm, path):
+@pytest.mark.parametrize("algorithm", ["fedprox", "scaffold"])
+def test_fedprox_scaffold_and_a_decay_change_the_steps_as_they_do_with_numpy(algorithm):
     x, y = data(16)
     layers = libraries().tf.keras.layers
     line = libraries().tf.keras.Sequential([layers.Dense(1, input_shape=(FEATURES,))])
     keras, numpy = describe_keras_model(line, "mean_squared_error"), describe_mlp([FEATURES, 1], "mean_squared_error")
     updates = []
-    for described, trainer in ((keras, TFFTrainer((x, y), path=path)), (numpy, NumpyTrainer((x, y)))):
+    for described, trainer in ((keras, TFFTrainer((x, y))), (numpy, NumpyTrainer((x, y)))):
         model = ModelBlob(Tensors(dict(zip(described.initial.tensors.names, line.get_weights(), strict=True))))
         correction = Tensors({name: np.full_like(array, 0.3) for name, array in model.tensors.items()})
         task = task_of(described, epochs=4, batch_size=16, algorithm=algorithm, mu=2.0 * (algorithm == "fedprox"))

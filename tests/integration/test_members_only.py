@@ -79,12 +79,12 @@ def test_a_store_follows_the_consortium_also_while_contracts_are_down(stack, tmp
         expect(200, 200, 200, 200)  # There is no consortium yet.
         network.kill("fl-org2")
         expect(503, 200, 503, 503, seconds=60)  # One could now be founded unnoticed.
-        network.start("fl-org2")
-        network.wait_until_ready()
 
     with serving(network, tmp_path) as store:
-        assert statuses(store) == [503, 200, 503, 503]  # It has a blob, so its peer may only be behind.
+        network.start("fl-org2")
+        network.wait_until_ready()
         wait_for(lambda: "the peer knows no consortium" in store.log.read_text())
+        assert statuses(store) == [503, 200, 503, 503]  # It has a blob, so its peer may only be behind.
         ledgers = founded(stack, network)
         expect(200, 200, 200, 403)  # org4 has only registered.
         others = {"Org2MSP": store_of(store.settings("org4"), "Org2MSP", store.url)}

@@ -18,6 +18,7 @@ _RETRY_S = 2.0
 _REFRESH_S = 30.0
 """Seconds between questions without an event: a peer may have lagged, and the operator may have named a reader."""
 _ENDORSE_S = 10.0
+_NO_CONSORTIUM = "the store has blobs, but the peer knows no consortium yet"
 
 _log = logging.getLogger(__name__)
 
@@ -37,7 +38,7 @@ class MemberList:
         self._is_before_init = False
         self._was_empty = not any(Path(profile.participant.store).glob("[0-9a-f]" * 64))
         self._is_stale = threading.Event()
-        self._has_failed = False
+        self._failure: str | None = None
 
     @property
     def is_known(self) -> bool:
@@ -59,7 +60,7 @@ class MemberList:
 
     def _keep_fresh(self) -> None:
         while True:
-            self._is_stale.wait(_RETRY_S if self._has_failed or self._members is None else _REFRESH_S)
+            self._is_stale.wait(_RETRY_S if self._failure is not None or self._members is None else _REFRESH_S)
             self._is_stale.clear()
             self._refresh()
 
@@ -69,22 +70,23 @@ class MemberList:
             self._named = {profile.msp_id, *profile.participant.readers}
             members = _ask_for_members(profile)
             if members is None and not self._was_empty:
-                self._note_failure("the store has blobs, but the peer knows no consortium yet")
+                self._note_failure(_NO_CONSORTIUM)
                 return
         except Exception as error:  # noqa: BLE001 -- if this thread ended, former members could go on reading
             self._note_failure(error.message if isinstance(error, FabricError) else repr(error))
             return
-        if members is not None and (members != self._members or self._has_failed):
+        if members is not None and (members != self._members or self._failure is not None):
             self._members = members
             _log.info("the members are %s", ", ".join(sorted(members)))
         self._is_before_init = self._members is None
-        self._has_failed = False
+        self._failure = None
 
     def _note_failure(self, reason: str) -> None:
-        if not self._has_failed:
+        # Each of the peer's errors has a new transaction ID, so all of them count as one reason.
+        if self._failure is None or (reason == _NO_CONSORTIUM) != (self._failure == _NO_CONSORTIUM):
             _log.warning("waiting for the contract to list the consortium's members: %s", reason)
         self._is_before_init = False
-        self._has_failed = True
+        self._failure = reason
 
 
 def _ask_for_members(profile: ConnectionProfile) -> frozenset[str] | None:

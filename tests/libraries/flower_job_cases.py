@@ -85,7 +85,11 @@ def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_hold
         assert_same(ours := saved(tmp_path / name), expected, expected.keys() - {"train", "evaluate"})
         assert (len(ours["train"]), len(ours["evaluate"])) == (4, 4)
         assert "differs from Flower" not in (tmp_path / name / "log").read_text()
-    assert sum(score.payment for score in network["North"].result(task).scores.values()) > 380
+    scores = network["North"].result(task).scores.values()
+    assert sum(score.training for score in scores) == 4 * 75
+    # A majority commits a round, and a validator that attests after that earns nothing for it.
+    in_time = sum(len(network["North"].ledger.model(task, number).attested_by) for number in range(1, 5))
+    assert sum(score.checking for score in scores) == in_time * (25 // 3)
     with process(tmp_path, "audit", task, "--profile", network["South"].profile) as audit:
         assert audit.wait() == 0, (tmp_path / "log").read_text()
 

@@ -82,7 +82,7 @@ class MemberList:
         self._failure = None
 
     def _note_failure(self, reason: str) -> None:
-        # Each of the peer's errors has a new transaction ID, so all of them count as one reason.
+        # Warn again only if the kind of failure changes. The peer's errors all differ, by their transaction IDs.
         if self._failure is None or (reason == _NO_CONSORTIUM) != (self._failure == _NO_CONSORTIUM):
             _log.warning("waiting for the contract to list the consortium's members: %s", reason)
         self._is_before_init = False

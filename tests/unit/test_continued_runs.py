@@ -31,9 +31,16 @@ MAKE = """#!/bin/sh
 case "$*" in *python\\ *) exit;; esac
 shift
 echo "$*" >>build/ran
+command -v python3.11 >build/python
 [ "$*" != "$EDIT" ] || echo edited >notes.txt
 [ "$*" != "$INTERRUPT" ] || kill -INT 0
 case "|$FAIL|" in *"|$*|"*) echo "FAILED a test of $*"; echo "further output"; exit 2;; esac
+"""
+MICROMAMBA = """#!/bin/sh
+[ "$FAIL" != micromamba ] || exit 1
+while [ "$1" != --prefix ]; do shift; done
+for package; do :; done
+install -D /dev/null "$2/bin/python${package#python=}"
 """
 
 
@@ -52,7 +59,9 @@ def checkout(tmp_path):
     for name, text in (files | {f"test_{letter}.py": TEST for letter in "abc"}).items():
         (tmp_path / name).write_text(text)
     (tmp_path / ".ci/install").write_text("#!/bin/sh\ntouch build/installed\n")
-    (tmp_path / "make").chmod(0o755)
+    (tmp_path / "micromamba").write_text(MICROMAMBA)
+    for program in ("make", "micromamba"):
+        (tmp_path / program).chmod(0o755)
     (tmp_path / "build").mkdir()
     for command in ("init", "add .", "-c user.name=Test -c user.email=test@example.org commit -m first"):
         subprocess.run(["git", *command.split()], cwd=tmp_path, capture_output=True, check=True)
@@ -160,9 +169,28 @@ def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout
 def test_programs_are_installed_only_in_ci(checkout):
     run_ci(checkout)
     assert not (checkout / "build/installed").exists()
+    assert not (checkout / "build/pythons").exists()
 
     run_ci(checkout, CI="true")
     assert (checkout / "build/installed").exists()
+
+
+def test_ci_installs_its_pythons_once_and_runs_every_part_even_if_it_cannot(checkout):
+    def used_python():
+        return Path((checkout / "build/python").read_text().strip()).resolve()
+
+    installed = checkout / "build/pythons/3.11/bin/python3.11"
+
+    done, without = run_ci(checkout, CI="true", FAIL="micromamba")
+    assert done.returncode == 0
+    assert "could not install Python 3.11" in done.stderr
+    assert used_python() != installed
+
+    assert run_ci(checkout, CI="true")[1] == without
+    assert used_python() == installed
+
+    done, _ = run_ci(checkout, CI="true", FAIL="micromamba")
+    assert (done.stderr, used_python()) == ("", installed)
 
 
 def test_ci_installs_only_the_missing_programs_and_names_them_if_it_cannot(tmp_path):

@@ -88,7 +88,8 @@ def test_type_checkers_find_the_earlier_path_of_every_module(wheels, tmp_path):
         "    reveal_type(gateway)\n"
     )
 
-    command = [sys.executable, "-m", "mypy", "--strict", "--config-file=", "--ignore-missing-imports", program.name]
+    only_the_wheel = ("--config-file=", "--no-site-packages", "--ignore-missing-imports", "--follow-imports=silent")
+    command = [sys.executable, "-m", "mypy", "--strict", *only_the_wheel, program.name]
     environment = {"MYPYPATH": str(tmp_path), "MYPY_CACHE_DIR": str(tmp_path / "cache")}
     shown = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False).stdout
 

@@ -1,7 +1,10 @@
 """`BlobStore` and `BlobReader`: storing, verifying and fetching blobs by digest."""
 
+import ctypes
 import errno
 import hashlib
+import math
+import mmap
 import os
 import stat
 import tracemalloc
@@ -9,6 +12,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import fsspec
+import numpy as np
 import pytest
 from fsspec.implementations.memory import MemoryFileSystem
 
@@ -189,12 +193,11 @@ def test_a_released_blob_takes_no_memory_and_can_still_be_read(disk, kind):
 
 
 def _in_memory(path):
-    with path.open("rb", buffering=0) as file:
-        try:
-            os.preadv(file.fileno(), [bytearray(1)], SIZE // 2, os.RWF_NOWAIT)
-        except BlockingIOError:
-            return False
-        return True
+    """Return whether the middle of a file is in the page cache; see mincore(2)."""
+    mapped = np.memmap(path, mode="r")
+    pages = (ctypes.c_ubyte * math.ceil(SIZE / mmap.PAGESIZE))()
+    assert ctypes.CDLL(None).mincore(mapped.ctypes, ctypes.c_size_t(SIZE), pages) == 0
+    return bool(pages[len(pages) // 2] & 1)
 
 
 def test_adopting_from_another_file_system_copies_and_verifies(tmp_path, monkeypatch):

@@ -253,7 +253,6 @@ def test_a_strategy_that_needs_the_real_shapes_and_holds_a_lock_is_compared_and_
         changing(lambda _, replies: [each for each in replies if each.content["metrics"]["train_loss"] < 50]),
         counted(lambda metrics: metrics["num-examples"] * metrics["accuracy"]),
         counted(lambda metrics: min(metrics["num-examples"], 1000)),
-        changing(lambda number, replies: replies[1:] if number == 51 else replies),
     ],
     ids=[
         "bulyan",
@@ -265,11 +264,19 @@ def test_a_strategy_that_needs_the_real_shapes_and_holds_a_lock_is_compared_and_
         "by-loss",
         "by-metric",
         "capped",
-        "late",
     ],
 )
 def test_any_other_aggregation_is_refused_with_what_would_work(strategy):
     with pytest.raises(FlowerAppError, match=type(strategy).__name__) as refusal:
+        equivalent(strategy, rounds=3)
+
+    assert "use FedAvg, FedProx" in refusal.value.remedy
+
+
+def test_an_aggregation_that_differs_only_in_a_late_round_is_refused():
+    strategy = changing(lambda number, replies: replies[1:] if number == 51 else replies)
+
+    with pytest.raises(FlowerAppError, match="Changing") as refusal:
         equivalent(strategy, rounds=60)
 
     assert "use FedAvg, FedProx" in refusal.value.remedy

@@ -55,7 +55,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
 
 @contextmanager
 def _temporary_path_for(content: bytes) -> Iterator[Path]:
-    """Yield a path from which these bytes can be read: an in-memory file on Linux, otherwise a temporary file."""
+    """Yield a path from which these bytes can be read: a file in memory if Python offers one, else a private file."""
     if not hasattr(os, "memfd_create"):
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
             path = Path(folder, "table")

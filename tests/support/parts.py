@@ -17,7 +17,7 @@ from durations import KEPT, TESTS
 NETWORKS = ("integration/test_core_alone.py", "released/test_released_files.py")
 """Quick files that start networks: the README's job with TensorFlow Federated, and two releases."""
 COUNTS = {"rest": 5, "libraries": 2}
-"""The number of parts of each kind of slow test. `.ci/run` and `make help` name them."""
+"""The number of parts of each kind of slow test. `make help` names them."""
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
 LIMIT_S = 780
 """The processor time of a part that ends within ten minutes on two cores."""

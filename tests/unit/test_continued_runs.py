@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
-from parts import PARTS
+from parts import COUNTS
 
 ROOT = Path(__file__).parents[2]
 OUTSIDE_CI = {name: value for name, value in os.environ.items() if name != "CI"}
@@ -151,19 +151,35 @@ def test_every_kind_of_change_gives_the_checkout_another_id(checkout):
 
 
 def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout):
-    slow = {f"test-{part.replace('-', ' PART=')}" for part in PARTS if part != "quick"}
-    slow |= {"test-oldest-flower", "test-oldest-torch"}
+    slow = {f"test-{kind}" for kind in COUNTS}
 
-    done, ran = run_ci(checkout, FAIL="test|test-rest PART=2", CI="true")
+    done, ran = run_ci(checkout, FAIL="test|test-rest", CI="true")
 
     assert done.returncode == 1
     assert {*ran} == {"docs", "test", *slow, "test-core PYTHON=python3.13 VENV=.venv313"}
     assert done.stdout.splitlines()[-4:] == [
         "make test has failed; its output is in build/ci/test.log",
         "  FAILED a test of test",
-        "make test-rest PART=2 has failed; its output is in build/ci/test-rest_PART=2.log",
-        "  FAILED a test of test-rest PART=2",
+        "make test-rest has failed; its output is in build/ci/test-rest.log",
+        "  FAILED a test of test-rest",
     ]
+
+
+@pytest.mark.parametrize("failing", ["nothing", "mypy", "flower_run_cases", "opacus_cases", "--part=libraries"])
+def test_the_libraries_target_runs_every_check_and_fails_if_one_does(checkout, failing):
+    program = checkout / ".venv-libraries/bin/mypy"
+    program.parent.mkdir(parents=True)
+    program.write_text('#!/bin/sh\necho "$*" >>build/ran\ncase "$*" in *"$FAIL"*) exit 1;; esac\n')
+    program.chmod(0o755)
+    shutil.copy(program, program.with_name("python"))
+    shutil.copy(ROOT / "Makefile", checkout)
+    (checkout / "tests/libraries").mkdir(parents=True)
+    for name in ("tests/libraries/pyproject.toml", "tests/libraries/uv.lock", ".venv-libraries/.synced"):
+        (checkout / name).touch()
+
+    done, ran = run(checkout, ["make", "test-libraries", "STAMP=", "INSTALL_OLDEST=:", "PART="], FAIL=failing)
+
+    assert (len(ran), done.returncode) == (4, 0 if failing == "nothing" else 2), done.stderr
 
 
 def test_programs_are_installed_only_in_ci(checkout):

@@ -56,7 +56,7 @@ def test_no_part_takes_longer_than_its_limit():
     for file, part in parts.divided().items():
         load[part] += parts.seconds(file)
 
-    assert max(load.values()) <= parts.LIMIT_S, "Add a part in tests/support/parts.py, .ci/run and the Makefile's help."
+    assert max(load.values()) <= parts.LIMIT_S, "Add a part in tests/support/parts.py and in the Makefile's help."
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="detached processes are timed only on Linux")

@@ -28,7 +28,7 @@ CASES = [
     ({"step": "fedavgm", "learning_rate": "1", "momentum": "0.9"}, {"rule": "trimmed-mean", "byzantine": 1}),
 ]
 PROCESSES = [
-    {},
+    {"OPENBLAS_NUM_THREADS": "2"},
     {"OPENBLAS_NUM_THREADS": "1", "PYTHONHASHSEED": "1"},
     {"OPENBLAS_NUM_THREADS": "4", "PYTHONHASHSEED": "2", "NPY_DISABLE_CPU_FEATURES": "AVX512F AVX512CD AVX512_SKX"},
     {"OPENBLAS_CORETYPE": "Prescott", "PYTHONHASHSEED": "3", "NPY_DISABLE_CPU_FEATURES": "AVX512F AVX2 FMA3"},

@@ -52,7 +52,8 @@ def test_the_contracts_wheel_provides_fabric_ccaas_as_an_alias_of_hlf_chaincode(
         (tmp_path / name).write_bytes(text)
     program = (
         "import sys\n"
-        "own = [place for place in sys.path if place.startswith(sys.argv[2]) and 'site-packages' not in place]\n"
+        "pythons = (sys.prefix, sys.base_prefix)\n"  # Both can be within the checkout.
+        "own = [place for place in sys.path if place.startswith(sys.argv[2]) and not place.startswith(pythons)]\n"
         "sys.path = [sys.argv[1], *(place for place in sys.path if place not in own)]\n"
         "import fabric_ccaas.transaction, hlf.chaincode.transaction, fl_chaincode.server\n"
         "from fabric_ccaas import Stub\n"

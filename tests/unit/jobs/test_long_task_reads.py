@@ -35,7 +35,8 @@ def played(request, tmp_path_factory):
 
     def counted(state, caller, function, *others):
         outcome = dispatch(state, caller, function, *others)
-        calls.append((len(reported), function, [key for key in state.reads if key.startswith(OF_A_ROUND)]))
+        if state._history is consortium.chain._chain._history:  # An earlier test's thread may still query its ledger.
+            calls.append((len(reported), function, [key for key in state.reads if key.startswith(OF_A_ROUND)]))
         return outcome
 
     def job(msp_id):

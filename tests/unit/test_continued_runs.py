@@ -204,6 +204,7 @@ def test_ci_installs_its_pythons_once_and_runs_every_part_even_if_it_cannot(chec
 
     assert run_ci(checkout, CI="true")[1] == without
     assert used_python() == installed
+    assert (installed.parents[1] / "lib/python3.11/sitecustomize.py").exists()
 
     done, _ = run_ci(checkout, CI="true", FAIL="micromamba")
     assert (done.stderr, used_python()) == ("", installed)

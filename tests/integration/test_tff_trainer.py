@@ -7,6 +7,7 @@ import socket
 import subprocess
 import sys
 from dataclasses import replace
+from functools import cache
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -28,8 +29,9 @@ from fabric_fl.learning import (
     describe_mlp,
 )
 from fabric_fl.learning.local_training import train_local_model
+from fabric_fl.learning.tff import onednn
 from fabric_fl.learning.tff.client_update import descend
-from fabric_fl.learning.tff.runtime import libraries
+from fabric_fl.learning.tff.runtime import libraries, tensorflow
 from fabric_fl.tabular.benefit.comparison import compare
 from fabric_fl.tabular.benefit.local_baseline import local_trainer
 
@@ -165,7 +167,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 def test_a_killed_process_has_trained_to_the_same_bytes_and_leaves_nothing_behind(description, shared_trainer):
     """In another thread than the one that imported TFF, and behind a company's proxy, which knows no loopback.
 
-    It computes with oneDNN, as every process whose environment does not say otherwise.
+    It computes with oneDNN, because fabric-fl imports TensorFlow for it.
     """
     expected = digest_of(shared_trainer.train(task_of(description), description.initial, 7))
     folders = [str(Path(file).parent) for file in (__file__, waiting.__file__)]
@@ -302,6 +304,33 @@ def test_onednn_can_be_disabled_in_the_environment():
         [sys.executable, "-c", code], stdout=subprocess.PIPE, text=True, check=True, env=environment
     )
     assert finished.stdout.strip() == "False"
+
+
+@pytest.mark.parametrize(
+    ("layer", "variables", "is_default", "warnings"),
+    [
+        ("Conv1D", {}, False, 1),
+        ("Conv1D", {}, True, 0),
+        ("Conv1D", {"TF_ENABLE_ONEDNN_OPTS": "0"}, False, 0),
+        ("MaxPool1D", {}, False, 0),
+    ],
+)
+def test_convolutions_warn_once_if_tensorflow_was_imported_without_onednn(
+    monkeypatch, caplog, layer, variables, is_default, warnings
+):
+    keras = tensorflow().keras
+    model = keras.Sequential([getattr(keras.layers, layer)(2, 2, input_shape=(4, 1))])
+    monkeypatch.delenv("TF_ENABLE_ONEDNN_OPTS")
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    monkeypatch.setattr(onednn, "_is_on_by_default", lambda: is_default)
+    for name in ("set_up", "_warn"):  # as in a new process
+        monkeypatch.setattr(onednn, name, cache(getattr(onednn, name).__wrapped__))
+
+    onednn.warn_if_slow(model)
+    onednn.warn_if_slow(model)
+
+    assert caplog.text.count("TF_ENABLE_ONEDNN_OPTS=1") == warnings
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.malloc_tuning import KeptMemory
+from fabric_fl.learning.tff import onednn
 from fabric_fl.learning.tff.client_update import Batches, ClientUpdate, Reader, generator_states, hyper_parameters
 from fabric_fl.learning.tff.computation import ComputationSession, as_computation
 from fabric_fl.learning.tff.io_spec import Streamed
@@ -67,6 +68,7 @@ class TrainingComputation:
 
     def __init__(self, task: TrainingTask, keras_model: Any, spec: Sequence[Any], *, streamed: bool = False) -> None:
         tf = tensorflow()
+        onednn.warn_if_slow(keras_model)
         update = ClientUpdate(keras_model, task, spec[:2])
         self._reader = reader = Reader(spec) if streamed else None
         self._generators = len(update.generators)

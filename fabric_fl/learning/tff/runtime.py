@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from fabric_fl.extras import install_command, tff_platform_problem
 from fabric_fl.learning.errors import LearningUnavailableError
+from fabric_fl.learning.tff import onednn
 from fabric_fl.learning.tff.executor_process import end_executors
 from fabric_fl.learning.tff.lazy_import import postpone, stub_module
 
@@ -104,12 +105,7 @@ def tensorflow() -> Any:
     require_platform()
     # Its C++ side writes pages about processors and GPUs to standard error.
     os.environ.setdefault("TF_CPP_MIN_LOG_LEVEL", "3")
-    # oneDNN, Intel's library of fast kernels, is off by default on older processors. It triples large layers' speed.
-    os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")
-    # Otherwise oneDNN compiles a convolution's gradient anew in each step.
-    os.environ.setdefault("TF_MKL_OPTIMIZE_PRIMITIVE_MEMUSE", "0")
-    # Otherwise the thread that calls a kernel wakes another for its share of the work, and only waits.
-    os.environ.setdefault("TF_ONEDNN_THREADPOOL_USE_CALLER_THREAD", "true")
+    onednn.set_up()
     try:
         # TensorFlow takes this one function from JAX, to convert JAX's models; importing JAX takes a third of a second.
         with importing(), stub_module("jax", "xla_computation"):

@@ -4,7 +4,10 @@ The images come from Debian's package dataset-fashion-mnist if it is installed. 
 """
 
 import gzip
+import os
 from pathlib import Path
+
+os.environ.setdefault("TF_ENABLE_ONEDNN_OPTS", "1")  # Fast convolutions; TensorFlow reads this at its import.
 
 import numpy as np
 import tensorflow as tf

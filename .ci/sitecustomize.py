@@ -1,10 +1,13 @@
-"""Make CI's Pythons collect garbage less often, and not at their exit.
+"""Make CI's Pythons collect garbage less often.
 
 The tests start many short processes, and each full collection walks through all imported modules.
 """
 
 import atexit
 import gc
+import sys
 
 gc.set_threshold(50_000, 20, 20)
-atexit.register(gc.freeze)
+# Skip the last collection. The newer Python runs PyTorch, whose Triton would then report leaks on stderr.
+if sys.version_info[:2] == (3, 11):
+    atexit.register(gc.freeze)

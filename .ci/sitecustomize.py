@@ -8,6 +8,6 @@ import gc
 import sys
 
 gc.set_threshold(50_000, 20, 20)
-# Skip the last collection. The newer Python runs PyTorch, whose Triton would then report leaks on stderr.
+# Skip the collection at exit, but not on Python 3.13: PyTorch's tests run there, and Triton would report leaks.
 if sys.version_info[:2] == (3, 11):
     atexit.register(gc.freeze)

@@ -18,7 +18,7 @@ _log = logging.getLogger(__name__)
 def set_up() -> bool:
     """Set the variables that the user has not set. Return False if it is too late to turn oneDNN on.
 
-    TensorFlow decides at its import whether it uses oneDNN.
+    TensorFlow decides at its import whether it uses oneDNN. Later calls return the first call's answer.
     """
     is_too_late = "tensorflow" in sys.modules and _SWITCH not in os.environ and not _is_on_by_default()
     os.environ.setdefault(_SWITCH, "1")
@@ -31,7 +31,7 @@ def set_up() -> bool:
 
 def warn_if_slow(keras_model: Any) -> None:
     """Warn once if a model has convolutions, and oneDNN is off only because TensorFlow was imported too early."""
-    if not set_up() and any("Conv" in type(layer).__name__ for layer in keras_model.submodules):
+    if not set_up() and any("Conv" in type(layer).__name__ for layer in keras_model._flatten_layers()):
         _warn()
 
 

@@ -51,7 +51,7 @@ class MeasuredRound(PrivateRound):
         """Keep the fingerprints of the records' gradients, and give the optimizer only noise."""
         self._sums, projections = [], []
         for weight in self._optimizer.params:
-            direction = torch.randn(weight.shape, generator=self._generator).to(weight)
+            direction = torch.randn(weight.shape, generator=self._generator, device="cpu").to(weight)
             gradients = weight.grad_sample.reshape(len(weight.grad_sample), -1).tensor_split(_PROJECTIONS, dim=1)
             parts = zip(gradients, direction.flatten().tensor_split(_PROJECTIONS), strict=True)
             projections.append(torch.stack([part @ along for part, along in parts], dim=1).cpu().double())

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -78,9 +79,14 @@ class WholeModel:
         state = self.model.state_dict(keep_vars=True)
         # Transformers would omit weights that it can compute again, and the task's digest covers all frozen ones.
         omitted, self.model._keys_to_ignore_on_save = getattr(self.model, "_keys_to_ignore_on_save", None), None
+        # Transformers 5 would give the arrays their older names, which the proof does not know.
+        can_rename = "save_original_format" in inspect.signature(self.model.save_pretrained).parameters
+        options = {"save_original_format": False} if can_rename else {}
         try:
             self.model.save_pretrained(
-                str(folder), state_dict={name: exact.get(id(tensor), tensor) for name, tensor in state.items()}
+                str(folder),
+                state_dict={name: exact.get(id(tensor), tensor) for name, tensor in state.items()},
+                **options,
             )
         finally:
             self.model._keys_to_ignore_on_save = omitted

@@ -29,6 +29,7 @@ from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.seeding import restoring_generators
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.losses import LOSSES
+from fabric_fl.learning.torch.modes import in_evaluation
 from fabric_fl.learning.torch.module_spec import FACTORY, OWN, Recipe, require_same_module, versions_of
 from fabric_fl.learning.torch.runtime import adapters, torch
 from fabric_fl.learning.trainer import TrainingTask
@@ -351,7 +352,7 @@ def module_of(architecture: str, model: ModelBlob, net: Any = None) -> Any:
     module = TaskModule(build_module(recipe) if net is None else net, recipe)
     module.require(recipe, model.layout)
     module.load(model)
-    return with_merged_adapters(module.net).eval()
+    return in_evaluation(with_merged_adapters(module.net))
 
 
 def with_merged_adapters(net: Any) -> Any:

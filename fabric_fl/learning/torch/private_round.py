@@ -171,7 +171,7 @@ class PrivateRound:
         for weight in self._optimizer.params:
             total = self._sums.pop(0).cpu().double().numpy() if self._sums else np.zeros(weight.shape)
             (noisy,) = self._sgd.step([total], self._records)
-            weight.grad = torch.as_tensor(noisy).to(weight).view_as(weight)
+            weight.grad = torch.as_tensor(noisy, device="cpu").to(weight).view_as(weight)
 
     def _require_own_step(self, *_: Any) -> None:
         if not self._is_stepping:

@@ -36,6 +36,7 @@ from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_mo
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
 from fabric_fl.learning.torch.model import TaskModule, build_module, with_merged_adapters
+from fabric_fl.learning.torch.modes import in_evaluation
 from fabric_fl.learning.torch.module_spec import OWN, Recipe
 from fabric_fl.learning.torch.runtime import require_torch, torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
@@ -225,7 +226,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         """Return a CPU copy of the module with `model`'s weights and its adapters merged, in eval mode."""
         module = self._prepared(task, model)
         module.load(model)
-        return with_merged_adapters(copy.deepcopy(module.net).to("cpu")).eval()
+        return in_evaluation(with_merged_adapters(copy.deepcopy(module.net).to("cpu")))
 
     def close(self) -> None:
         """Drop the cached PyTorch module, to free its memory."""

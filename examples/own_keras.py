@@ -20,19 +20,10 @@ def build():
     return model
 
 
-def fit(model, job):
-    """Train the Keras model on the organisation's data, for the task's number of epochs."""
-    model.fit(*job.data, epochs=job.epochs, verbose=0)
-
-
-def evaluate(model, data):
-    """Return the Keras model's loss and accuracy on the given held-out data."""
-    return model.test_on_batch(*data, return_dict=True)  # for small data, quicker than model.evaluate
-
-
 with fl.local_network(names, tokens=900) as network:
     network["North"].create_task("digits", fl.weights_of(build()), rounds=3, budget=900)
-    result = network.train("digits", data, holdout=0.2, model=build, fit=fit, evaluate=evaluate)
+    result = network.train("digits", data, holdout=0.2, model=build)
 
 print(result.scores)
-print(f"accuracy on other images: {evaluate(result.model, (images[1500:], labels[1500:]))['accuracy']:.2f}")
+predicted = result.model.predict(images[1500:], verbose=0)
+print(f"accuracy on other images: {(predicted.argmax(axis=1) == labels[1500:]).mean():.2f}")

@@ -35,8 +35,9 @@ x, y = load_breast_cancer(return_X_y=True)
 x = ((x - x.mean(axis=0)) / x.std(axis=0)).astype(np.float32)
 y = y.astype(np.float32).reshape(-1, 1)
 rows = np.random.default_rng(0).permutation(len(x))
-for number in (1, 2, 3):
-    mine = rows[number - 1 :: 3]
-    train, holdout = mine[:150], mine[150:]
+# The hospitals differ in size, so their contributions do. Scores need many held-out records to show that.
+*training, held_out = np.split(rows, np.cumsum([120, 70, 40]))
+for number, train in enumerate(training, 1):
+    holdout = held_out[number - 1 :: 3]
     data = {"x": x[train], "y": y[train], "x_holdout": x[holdout], "y_holdout": y[holdout]}
     np.savez(out / f"hospital-{number}.npz", **data)

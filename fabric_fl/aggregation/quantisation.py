@@ -92,17 +92,21 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
 
 
 def advice_for(largest: float, smallest: float | None = None) -> str:
-    """Return a remedy that names the `quantisation` for updates with this largest and smallest change that matter.
+    """Return a remedy that names the `quantisation` for updates with this largest and smallest change that matter."""
+    if not (setting := quantisation_for(largest, smallest)):
+        return "No `quantisation` of a task fits that, so scale the features and the target to about 1."
+    return f"Scale the features and the target to about 1, or ask the creator for a new task with `{setting}`."
 
-    The suggestion has room for 16 times the largest change, and its step is at most 1/16 of the smallest.
+
+def quantisation_for(largest: float, smallest: float | None = None) -> str:
+    """Return the argument `quantisation=…` for updates with this largest and smallest change; "" if none fits.
+
+    It has room for 16 times the largest change, and its step is at most 1/16 of the smallest.
     """
     f = min(52, math.floor(math.log2(USUAL_BOUND / 16) - math.log2(largest)))
     if f < 0 or (smallest is not None and smallest * 2.0**f < 16):
-        return "No `quantisation` of a task fits that, so scale the features and the target to about 1."
-    return (
-        "Scale the features and the target to about 1, or ask the creator for a new task with "
-        f'`quantisation={{"f": {f}, "bound": {USUAL_BOUND}}}`.'
-    )
+        return ""
+    return f'quantisation={{"f": {f}, "bound": {USUAL_BOUND}}}'
 
 
 def flat_slices(tensors: Tensors) -> Iterator[tuple[int, Array]]:

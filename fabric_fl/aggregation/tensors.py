@@ -53,6 +53,11 @@ def is_variance(name: str) -> bool:
     return name.endswith(("running_var", "moving_variance"))
 
 
+def loadable_arrays(weights: Tensors) -> list[Array]:
+    """Return a model's arrays, with any running variance that rounding has made negative set to 0."""
+    return [np.maximum(array, np.float32(0)) if is_variance(name) else array for name, array in weights.items()]
+
+
 def _index_digits(count: int) -> int:
     """Return the number of digits, at least three, in the position prefix of the names of `count` tensors."""
     return max(3, len(str(count - 1)))

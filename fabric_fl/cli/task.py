@@ -27,7 +27,7 @@ from fabric_fl.cli.support.output import Output, label, with_decimals, with_outp
 from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
-from fabric_fl.ledger.display_names import all_of, called, joined, organisations
+from fabric_fl.ledger.display_names import abbreviated, all_of, called, joined, organisations
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import TaskDraft
@@ -113,7 +113,14 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
             ]
             out.text("\n".join(lines), session.ledger.task(counting).to_json())
             return
+        exists = session.ledger.find_task(ready.spec["id"]) is not None
         created = create_task(session.ledger, session.store, session.msp_id, ready, lambda note: _print_notes([note]))
+        if exists and ((status := session.ledger.status(created.id)).finished or status.head.j):
+            state = "has ended" if status.finished else "is running"
+            models = f"{status.head.j} of {created.rounds} models are committed"
+            text = f"Task {created.id} exists already, and {state}: {models}. To start again, give it another `id`."
+            out.text(text, created.to_json())
+            return
         noise = privacy_sentences(session.ledger, created)
         read = who_reads(created, known=MaskedTasks(session.ledger) if created.masking else None)
     _print_created_task(created, out, noise, read)
@@ -130,8 +137,11 @@ def _print_created_task(created: Task, out: Output, noise: str = "", read: Itera
 
     readers = joined("; ", read or who_reads(created))
     begins = "starts when these have joined:" if created.joined else "is open for"
-    text = f"Task {created.id} {begins} " + organisations(created.trainers) + ". In this task, " + readers + ". "
-    out.text(text + trust_notice(created) + f". {noise}".rstrip(), created.to_json())
+    trainers = organisations(created.trainers)
+    rest = ". In this task, " + readers + ". " + trust_notice(created) + f". {noise}".rstrip()
+    if len(created.trainers) > 1:
+        rest = abbreviated(rest, created.trainers, "the trainers")
+    out.text(f"Task {created.id} {begins} " + trainers + rest, created.to_json())
 
 
 @task.command(name="next")

@@ -9,7 +9,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import called, joined, named
 from fabric_fl.ledger.refusals import Refusal, last_refusals
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.waiting import NewPatients, Standstill, Stopped, Wait, older_jobs_notice, stopped, waits
+from fabric_fl.ledger.waiting import NewPatients, Standstill, Stopped, Wait, stopped, waits
 from fabric_fl.tasks.taskgroup import name_of
 
 Listener = Callable[[str], None]
@@ -17,8 +17,6 @@ Listener = Callable[[str], None]
 
 _SOON_S = 5.0
 """Seconds before a wait is reported. Short waits are normal within a round."""
-_UNJOINED_S = 120.0
-"""Seconds before the guard is named as a possible cause in a task without joining, whose members may be training."""
 _CHECK_S = 30.0
 """Seconds between two checks whether the task needs an organisation that has left."""
 _IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
@@ -45,7 +43,7 @@ class Announcer:
         self._notify = notify
         self._now: tuple[Wait, ...] = ()
         self._since = 0.0
-        self._is_reported = self._has_named_guard = False
+        self._is_reported = False
         self._last_round = 0
         self._stop: Stopped | None = None
         self._next_check = time.monotonic() + _SOON_S
@@ -86,16 +84,6 @@ class Announcer:
             text = named(f"{name_of(status.task)} " + notice, self._names_with(now))
             is_stuck = any(wait.what == "selection" for wait in now)  # No job can end that, so it is a warning.
             self._notify(f"{text}. {_IF_SUSPENDED}" if is_stuck else Waiting(text))
-        if now and time.monotonic() - self._since >= (_SOON_S if status.task.joined else _UNJOINED_S):
-            self._name_guard(status)
-
-    def _name_guard(self, status: TaskStatus) -> None:
-        """Notify the creator once that jobs of earlier releases cannot take part."""
-        if self._has_named_guard or self._msp_id != status.task.sponsor:
-            return
-        if notice := older_jobs_notice(status):
-            self._has_named_guard = True
-            self._notify(Waiting(with_names(notice, self._ledger)))
 
     def _names_with(self, awaited: Iterable[Wait]) -> dict[str, str]:
         """Return the registered names by MSP ID. They are read again only if an awaited organisation has none yet."""

@@ -73,8 +73,9 @@ class TrainingError(LearningError):
 
     code = "FL-TRAIN-DIVERGED"
     remedy = (
-        "Scale the features, or ask the task's creator for a lower learning rate: `fabric-fl task replace FILE`. The "
-        "round continues without this organisation."
+        "Scale the features, and a regression's target, to about 1. Or ask the task's creator for a lower "
+        "learning rate, in a new task or with `fabric-fl task replace FILE`. The round continues without this "
+        "organisation."
     )
 
 

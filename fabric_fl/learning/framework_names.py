@@ -116,6 +116,11 @@ def metric_names(metrics: Iterable[Any]) -> tuple[list[str], list[str]]:
     return list(dict.fromkeys(known)), unknown
 
 
+def task_metric_name(name: str) -> str:
+    """Return a task's name for a result of Keras's `evaluate`, such as `accuracy` for `binary_accuracy`."""
+    return "rmse" if name == "root_mean_squared_error" else _METRICS.get(name, name)
+
+
 def _tff_optimizer_settings(optimizer: Any, name: str) -> Mapping[str, Any]:
     state = optimizer.initialize(tensorflow().TensorSpec((), np.float32))
     settings: dict[str, Any] = dict(optimizer.get_hparams(state))
@@ -171,9 +176,9 @@ def _constant_setting(value: Any) -> float:
     if isinstance(value, Real) or is_tensor(value):
         return float(value)
     raise ModelError(
-        "a task has one learning rate for all steps, and cannot express a schedule",
+        "a task has one learning rate for all steps of a round, and cannot express a schedule",
         code="FL-MODEL-OPTION",
-        remedy="Give the optimizer numbers.",
+        remedy='Give the optimizer numbers. `training={"decay": 0.9}` lowers the learning rate after each round.',
     )
 
 

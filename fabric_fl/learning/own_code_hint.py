@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from fabric_fl.errors import FabricFLError
@@ -11,18 +11,20 @@ from fabric_fl.learning.errors import ModelError
 OWN_CODE_HINT = """\
 Or keep your own training code, which works with any model, loss and optimizer (see `fabric-fl docs own-code`):
     me.create_task(id, fl.weights_of(model), rounds=…)
-    me.train(id, data, holdout=…, model=model, fit=fit, evaluate=evaluate)"""
+    me.train(id, data, holdout=…, model=model, fit=fit, evaluate=evaluate)
+A compiled Keras model needs neither `fit` nor `evaluate`."""
 
 
 @contextmanager
-def offering_own_code() -> Iterator[None]:
-    """Add a hint to errors in the `with` block that a `ModelError` caused: the user can supply their own `fit`."""
+def offering_own_code(hint: Callable[[], str] = lambda: OWN_CODE_HINT) -> Iterator[None]:
+    """Add a hint to errors in the `with` block that a `ModelError` caused, or that end with the general hint."""
     try:
         yield
     except FabricFLError as error:
-        if _is_caused_by_model_error(error) and not error.remedy.endswith(OWN_CODE_HINT):
-            error.remedy = f"{error.remedy}\n{OWN_CODE_HINT}"
-            error.add_note(OWN_CODE_HINT)
+        if _is_caused_by_model_error(error) or error.remedy.endswith(OWN_CODE_HINT):
+            others = [note for note in error.__notes__ if note != error.remedy]
+            error.remedy = f"{error.remedy.removesuffix(OWN_CODE_HINT).rstrip()}\n{hint()}"
+            error.__notes__ = [*others, error.remedy]
         raise
 
 

@@ -1,4 +1,4 @@
-"""Check that a task's `quantisation` neither clips the update of a user's `fit` nor rounds it away.
+"""Check that a task's `quantisation` neither clips an update nor rounds it away.
 
 Updates are sent as integers: each change of a weight is multiplied by 2^f, rounded, and clipped to ±`bound`. So changes
 above bound / 2^f are clipped, and those below half of 1 / 2^f become 0.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Mapping
+from statistics import median_low
 
 import numpy as np
 
@@ -16,6 +17,7 @@ from fabric_fl._waivers import CLIPPED_UPDATE
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.aggregation.quantisation import advice_for
 from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F
+from fabric_fl.aggregation.tensors import is_variance
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainerError
 from fl_chaincode.records import Task
@@ -40,7 +42,7 @@ def require_representable(
         number: Number of the model that is being trained.
         model: The model from which training began.
         delta: The update.
-        caller: How messages name the user's `fit`.
+        caller: How messages name what has trained, such as the user's `fit`.
         loss_of: Returns a model's held-out loss.
 
     Raises:
@@ -53,9 +55,13 @@ def require_representable(
         and task.quantisation.bound >= USUAL_BOUND
         and float(task.aggregation.norm or "inf") > limit
     ):
+        advice = f"If your learning rate is too high, lower it. Otherwise: {advice_for(largest[worst])}"
+        if is_variance(worst):  # The steps must stay fine enough for the trained weights, whose changes are small.
+            typical = median_low(size for size in largest.values() if size)
+            advice = f"The usual cause is unscaled columns. {advice_for(largest[worst], typical)}"
         raise _quantisation_error(
             f"{caller} has changed {_plain(worst)} by {largest[worst]:.3g}, and the task would clip that to {limit:g}",
-            f"If your learning rate is too high, lower it. Otherwise: {advice_for(largest[worst])}",
+            advice,
         )
     lost = {name: size for name, size in largest.items() if 0 < size <= _step(task) / 2}
     is_whole = len(lost) == np.count_nonzero(list(largest.values()))  # The whole update would round to 0.

@@ -14,6 +14,7 @@ import datetime
 import unicodedata
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import groupby
 from typing import Self
 
 from fabric_fl._text import capitalised as capitalised
@@ -63,6 +64,18 @@ def called(msp_id: str) -> Sentence:
 def organisations(msp_ids: Iterable[str], between: str = ", ") -> Sentence:
     """Join MSP IDs into a `Sentence` such as "Org1MSP, Org2MSP", in which `named` can replace them."""
     return joined(between, map(called, msp_ids))
+
+
+def abbreviated(text: Sentence, msp_ids: Sequence[str], phrase: str) -> Sentence:
+    """Return a text with a phrase, such as "the trainers", in place of each list of exactly these `organisations`."""
+    pieces: list[str] = []
+    for is_list, group in groupby(text.parts, lambda part: part[1] or part[0] == ", "):
+        parts = tuple(group)
+        if is_list and sorted(parts) == sorted(organisations(msp_ids).parts):
+            pieces.append(capitalised(phrase) if pieces and pieces[-1].endswith(". ") else phrase)
+        else:
+            pieces.append(Sentence("".join(words for words, _ in parts), parts))
+    return joined("", pieces)
 
 
 def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:

@@ -250,9 +250,10 @@ def older_jobs_notice(status: TaskStatus) -> str:
     if not absent or status.task.sponsor in absent:
         return ""
     return (
-        f"{status.task.id} has a guard, so a job of fabric-fl {release} or earlier cannot take part. If "
+        "Ask "
         + all_of(absent)
-        + " cannot upgrade, create a new task with `guard=False`."
+        + f" whether the job was started. If it has ended with an error, check its version: {status.task.id} has a "
+        f"guard, so a job of fabric-fl {release} or earlier must be upgraded."
     )
 
 

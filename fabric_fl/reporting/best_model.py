@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import logging
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from fabric_fl.aggregation.millionths import ERROR_METRICS, is_capped, loss_limit, metric_values
+from fabric_fl.aggregation.metric_direction import direction_of
+from fabric_fl.aggregation.millionths import is_capped, loss_limit, metric_values
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
@@ -14,8 +16,8 @@ from fabric_fl.ledger.display_names import in_words, listed
 from fabric_fl.ledger.status import ScoreBoard
 from fl_chaincode.records import Task
 
-_HIGHER_IS_BETTER = ("accuracy", "auc", "f1", "precision", "recall")
-"""Metrics for which higher values are better."""
+logger = logging.getLogger(__name__)
+
 _DIVERGENCE_FACTOR = 3
 """A model has diverged if its loss is more than this many times the best earlier loss."""
 
@@ -105,13 +107,17 @@ def best_by(task: Task, board: ScoreBoard, metric: str, direction: str | None = 
 
 def is_higher_better(metric: str) -> bool:
     """Return whether more of a metric is better."""
-    return metric.partition(".")[0] in _HIGHER_IS_BETTER
+    return direction_of(metric) == "max"
 
 
 def _usual_direction(task: Task, metric: str) -> str | None:
-    if task.stop is not None and task.stop.metric == metric:
-        return task.stop.direction
-    return "max" if is_higher_better(metric) else "min" if metric in ERROR_METRICS or metric.endswith("loss") else None
+    usual = direction_of(metric)
+    if task.stop is None or task.stop.metric != metric:
+        return usual
+    if usual not in (None, task.stop.direction):
+        text = 'The best %s is taken as its "%s", as in the `stop` of %s. If that is wrong, pass direction="%s".'
+        logger.warning(text, metric, task.stop.direction, task.id, usual)
+    return task.stop.direction
 
 
 def diverges(board: ScoreBoard) -> bool:

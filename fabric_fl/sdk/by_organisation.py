@@ -17,7 +17,7 @@ logger = logging.getLogger(__name__)
 def options_by_organisation(
     options: Mapping[str, Any], trainers: Sequence[str], others: Sequence[str], name_of: Callable[[str], str]
 ) -> dict[str, dict[str, Any]]:
-    """Return each organisation's options. A model is never shared, because it is trained in place.
+    """Return each organisation's options. Each gets a copy of a model that would be trained in place.
 
     Args:
         options: The keyword arguments of `LocalNetwork.train`.
@@ -42,7 +42,9 @@ def options_by_organisation(
             )
         for name, item in named.items():
             if item is not None:
-                own.setdefault(name, {})[option] = _copy_user_model(item) if option == "model" and is_shared else item
+                own.setdefault(name, {})[option] = (
+                    _own_model(item, options) if option == "model" and is_shared else item
+                )
     return own
 
 
@@ -130,7 +132,8 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
     return checked
 
 
-def _copy_user_model(model: Any) -> Any:
+def _own_model(model: Any, options: Mapping[str, Any]) -> Any:
+    from fabric_fl.learning.own_code.compiled_trainer import uses_keras_fit
     from fabric_fl.learning.own_code.models import copy_of
 
-    return copy_of(model)
+    return model if uses_keras_fit({**options, "model": model}) else copy_of(model)

@@ -1,4 +1,4 @@
-"""Checks of the arguments of `train`: its `stop`, the order of DataFrames' columns, and a client's `config`."""
+"""Checks of `Participant`'s arguments: `stop`, a committed model, DataFrames' columns, and a client's `config`."""
 
 from __future__ import annotations
 
@@ -30,6 +30,16 @@ def require_accepted_config(task: Task, msp_id: str, accept: Accept) -> None:
         raise OptionError(
             f"the creator of {task.id} puts these settings into your client's `config`: {json.dumps(config)}",
             remedy=f'Check that none changes a path or an amount of noise, and pass accept="{TASK_CONFIG}".',
+        )
+
+
+def require_committed(model: object, call: str, *further: str) -> None:
+    """Raise OptionError unless a model names its task, as a `CommittedModel` does, and has any `further` attributes."""
+    if not all(hasattr(model, name) for name in ("task", "weights", *further)):
+        raise OptionError(
+            f"`{call}` takes a committed model, not a {type(model).__name__}",
+            remedy="Pass `result.committed`, `me.latest(task)` or `me.best(task)`. `result.model` is an object of the "
+            "model's own library, which you use with that library's methods.",
         )
 
 

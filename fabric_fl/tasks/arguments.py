@@ -65,6 +65,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
             raise _argument_error(f'{name} is {fields[name]!r}, not a dict such as {{"{setting}": …}}')
     if "budget" in fields and not isinstance(fields["budget"], int | np.integer):
         raise _argument_error(f"budget is {fields['budget']!r}, not a whole number of tokens")
+    _move_keras_arguments(fields)
     described, notes, compare = None, list[str](), None
     optimizer = fields.get("client_optimizer")
     if callable(optimizer):
@@ -115,6 +116,17 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     return replace(draft, notes=(*draft.notes, *notes))
 
 
+def _move_keras_arguments(fields: dict[str, Any]) -> None:
+    """Replace the arguments that Keras's `compile` and `fit` have, too, by `client_optimizer` and `training`."""
+    if (optimizer := fields.pop("optimizer", None)) is not None:
+        if "client_optimizer" in fields:
+            raise _argument_error("optimizer and client_optimizer mean the same; leave out one of them")
+        fields["client_optimizer"] = optimizer.lower() if isinstance(optimizer, str) else optimizer
+    for name in ("epochs", "batch_size", "learning_rate"):
+        if name in fields:
+            _merge_settings(fields, "training", {name: fields.pop(name)}, "the argument")
+
+
 def _has_arrays(value: Any) -> bool:
     """Return whether nested dicts and lists hold an array or tensor of any library."""
     if isinstance(value, Mapping | list | tuple):
@@ -124,7 +136,7 @@ def _has_arrays(value: Any) -> bool:
 
 def _require_known_argument(name: str) -> None:
     known = (*FIELDS, *ARGUMENTS, *LEDGER_NAMES.values())
-    if (setting := _NAMES_IN_OTHER_LIBRARIES.get(name, name)) in _PARENT_FIELD:
+    if (setting := _NAMES_IN_OTHER_LIBRARIES.get(name, name)) in _PARENT_FIELD and setting not in known:
         raise _argument_error(f'{name} belongs in {_PARENT_FIELD[setting]}={{"{setting}": …}}')
     if name not in known:
         similar = (
@@ -192,7 +204,7 @@ def _convert_optimizers(fields: dict[str, Any]) -> None:
 
 
 def _merge_settings(fields: dict[str, Any], part: str, settings: Mapping[str, Any], source: str) -> None:
-    """Add the `settings` of the optimizer argument `source` to `fields[part]`; raise if their values conflict."""
+    """Add the `settings` of the argument `source` to `fields[part]`; raise if their values conflict."""
     given = fields.get(part, {})
     if conflicts := [name for name in settings if name in given and given[name] != settings[name]]:
         raise _argument_error(f"{source} and {part} give different values for {conflicts[0]}; leave out one of them")

@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fabric_fl.aggregation import decode_model
+from fabric_fl.learning.keras.batch_normalisation import STATISTICS, learns_statistics
 from fabric_fl.learning.registry import kind_of
 
 _UNNAMED = (
@@ -25,7 +26,9 @@ def statistics_of(kind: str, architecture: str, names: Sequence[str]) -> list[in
         from fabric_fl.learning.own_code.architecture import Architecture
 
         return list(Architecture.from_text(architecture).statistics)
-    return [place for place, name in enumerate(names) if name.endswith(("running_mean", "running_var"))]
+    # Stored Keras tasks with only frozen statistics list none, and a repeated creation must still match them.
+    endings = STATISTICS if learns_statistics(kind, architecture) else ("running_mean", "running_var")
+    return [place for place, name in enumerate(names) if name.endswith(endings)]
 
 
 def with_statistics(spec: Mapping[str, Any], initial: bytes) -> tuple[Any, list[str]]:

@@ -8,7 +8,7 @@ from copy import deepcopy
 from dataclasses import dataclass
 from typing import Any
 
-from fabric_fl.aggregation.millionths import ERROR_METRICS
+from fabric_fl.aggregation.metric_direction import direction_of
 from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F, round_bytes
 from fabric_fl.ledger.group_plans import fewest_updates
 from fabric_fl.tasks.validator_draw import drawn_validators
@@ -208,6 +208,10 @@ FIELDS: Mapping[str, TaskField] = {
 ARGUMENTS: Mapping[str, str] = {
     "loss": "the loss, as a name or an object. A compiled model or a `model_fn` has its own.",
     "client_optimizer": "the trainers' optimizer, as a name or an object. A compiled model has its own.",
+    "optimizer": "Keras's name for `client_optimizer`.",
+    "epochs": "the passes over an organisation's data in each round; the same as in `training`.",
+    "batch_size": "the examples in each step; the same as in `training`.",
+    "learning_rate": "the trainers' learning rate; the same as in `training`.",
     "server_optimizer": "the server's optimizer, as a name or an object, in place of `server`.",
     "input": "for a PyTorch module, the shape of one example.",
     "trained": "for a PyTorch module, patterns of the weights that are trained. Default: those that need gradients.",
@@ -252,7 +256,7 @@ def _default_aggregation_settings(given: Mapping[str, Any]) -> dict[str, Any]:
 
 def _default_stop_rule_settings(given: Mapping[str, Any]) -> dict[str, Any]:
     metric = given.get("metric", "loss")
-    return {"metric": metric, "direction": "min" if metric in (*ERROR_METRICS, "step") else "max"}
+    return {"metric": metric, "direction": direction_of(str(metric)) or "max"}
 
 
 PARTS: Mapping[str, Callable[[Mapping[str, Any]], dict[str, Any]]] = {

@@ -7,7 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from fabric_fl.aggregation import decode_model
+from fabric_fl.aggregation.metric_direction import direction_of
 from fabric_fl.learning import ModelError
+from fabric_fl.learning.keras.batch_normalisation import require_frozen_statistics
 from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.personalisation import own_names
@@ -25,6 +27,8 @@ def require_training(spec: Mapping[str, Any]) -> None:
     optimizer, algorithm = str(training.get("optimizer")), training.get("algorithm")
     require_optimizer(spec["model"]["kind"], optimizer, noise=has_noise)
     settings_of(optimizer, [item for item in training.items() if item[0] in SETTINGS])
+    if has_noise:
+        require_frozen_statistics(spec["model"]["kind"], spec["model"]["architecture"])
     if spec.get("bits") is not None:
         _require_bits(spec["bits"], spec["model"]["kind"], is_masked="masking" in spec)
     if algorithm is not None and has_noise:
@@ -89,6 +93,15 @@ def require_measured(loss: str, metric: str) -> list[str]:
     if is_of_a_loss:
         return []
     return [f"no built-in trainer measures {metric}, so the task ends early unless the validators' own trainers do"]
+
+
+def direction_warnings(stop: Mapping[str, Any]) -> list[str]:
+    """Return a warning if a stop rule's direction is a guess, or is inherited and contradicts the metric's name."""
+    metric, direction = str(stop["metric"]), stop["direction"]
+    if direction_of(metric) == direction:
+        return []
+    better = "higher" if direction == "max" else "lower"
+    return [f'the task assumes that a {better} {metric} is better; give `stop` the `direction` "min" or "max"']
 
 
 def _uses_weighted_mean(spec: Mapping[str, Any]) -> bool:

@@ -433,4 +433,5 @@ def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
         assert model is not None, complaints[-4000:]
         digests.add(model[1])
     assert len(digests) == 1
+    assert "could not tell" not in printed
     assert printed.count(" identical\n") == 5  # rounds that the audit recomputed

@@ -107,7 +107,7 @@ def test_unsupported_keras_and_tff_objects_are_rejected_with_a_remedy(tf, tff):
         ({"loss": None}, "the loss is missing"),
         ({"round": 3}, "did you mean rounds"),
         ({"client_optimizer_fn": "sgd"}, "did you mean client_optimizer"),
-        ({"epochs": 3}, 'epochs belongs in training={"epochs"'),
+        ({"local_epochs": 3}, "did you mean epochs"),
         ({"training": {"epoch": 3}}, "training.epoch: unknown field"),
         ({"training": {"momentum": 0.5}}, "the optimizer sgd has no momentum"),
         ({"training": {"optimizer": "adam"}, "client_optimizer": "sgd"}, "different values for optimizer"),

@@ -2,6 +2,7 @@
 
 import copy
 import pickle
+from types import SimpleNamespace
 
 import pytest
 import torch
@@ -152,6 +153,29 @@ def test_a_script_whose_task_has_sent_class_weights_since_an_earlier_release_run
         assert [me.create_task(task.id, fl.weights_of(Weighted())) for task in (old, new)] == [old, new]
 
 
+def test_a_client_without_its_class_weights_is_told_how_to_send_them(tmp_path):
+    client = SimpleNamespace(fit=lambda parameters, config: ([array + 1 for array in parameters], 5, {}))
+    with pytest.raises(fl.FabricFLError, match=r'`weights_of\(model, send=\["loss.pos_weight"\]\)`'):
+        OwnTask(tmp_path, Weighted()).update(client=client)
+
+    assert OwnTask(tmp_path, Weighted(), {"send": ["loss.pos_weight"]}).update(client=client).num_examples == 5
+
+
+def test_noise_and_its_checks_ignore_the_default_device(tmp_path):
+    def fit(net, job):
+        optimizer, batches = job.private(net, torch.optim.SGD(net.parameters(), 0.1), job.data)
+        for x, y in batches:
+            with torch.device("meta"):  # It stands for a GPU.
+                optimizer.zero_grad()
+                nn.functional.cross_entropy(net(x), y).backward()
+                optimizer.step()
+
+    task = OwnTask(tmp_path, build(), purpose="care", privacy={"noise": 1})
+
+    assert task.update(DATA, model=build(), fit=fit).delta.flat().any()
+    assert "changed no other" in check_private_loop(build(), DATA, fit=fit)
+
+
 def test_the_description_of_a_model_with_class_weights_can_be_pickled():
     described = fl.weights_of(Weighted())
 
@@ -218,6 +242,25 @@ def test_a_layer_stays_in_evaluation_mode_in_later_tasks_and_copies_until_its_ow
     assert dropouts_in_fit(tmp_path, pickle.loads(pickle.dumps(net))) == (False, True)
     assert dropouts_in_fit(tmp_path, net.train()) == (True, True)
     assert dropouts_in_fit(tmp_path, net) == (True, True)
+
+
+def test_the_layers_of_a_result_train_inside_a_new_module_unless_its_owner_chooses(tmp_path, caplog):
+    net = nn.Sequential(nn.Dropout().eval(), nn.Dropout(), nn.Linear(4, 4))
+    task = OwnTask(tmp_path, net)
+    trainer = task.trainer(DATA, model=net, fit=step)
+    usual, chosen = (nn.Sequential(*trainer.module(task.training, task.initial), nn.Linear(4, 2)) for _ in range(2))
+    chosen.train()[1].eval()
+
+    assert dropouts_in_fit(tmp_path, chosen) == (True, False)
+    assert not caplog.text
+    assert dropouts_in_fit(tmp_path, usual) == (False, True)
+    assert "such as '1', are in training mode" in caplog.text
+
+
+def test_a_trained_normalisation_in_evaluation_mode_is_warned_of(caplog):
+    fl.weights_of(nn.Sequential(nn.BatchNorm1d(4).eval(), nn.Linear(4, 2)))
+
+    assert "its running statistics stay as they are" in caplog.text
 
 
 def test_a_pretrained_model_gets_its_dropout_if_it_has_weights_to_train(tmp_path):

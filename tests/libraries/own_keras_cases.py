@@ -1,7 +1,9 @@
-"""Own code with Keras 3."""
+"""Own code and compiled models with Keras 3."""
 
 import pytest
+from first_keras import FirstKerasChecks, train_drawn_model
 from own_keras import OwnKerasChecks
+from soaking import times
 
 
 @pytest.fixture
@@ -13,3 +15,13 @@ def keras():
 
 class TestKeras3(OwnKerasChecks):
     pass
+
+
+class TestFirstProgram(FirstKerasChecks):
+    pass
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(2, times(3, 30)))
+def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path):
+    train_drawn_model(keras, seed, tmp_path)

@@ -8,7 +8,7 @@ import torch
 import transformers
 from click.testing import CliRunner
 from model_changes import Saved
-from safetensors.torch import load_file
+from safetensors.torch import load_file, save_file
 from torch import nn
 
 import fabric_fl as fl
@@ -112,6 +112,30 @@ def test_a_torch_model_of_transformers_loads_from_its_folder(me, tmp_path):
 
     assert torch.allclose(loaded(TOKENS).logits, result.model(TOKENS).logits)
     assert verify_model(tmp_path / "whole").failure == ""
+
+
+def vit():
+    sizes = {"hidden_size": 8, "intermediate_size": 8, "num_hidden_layers": 1, "num_attention_heads": 2}
+    return transformers.ViTForImageClassification(transformers.ViTConfig(image_size=8, patch_size=4, **sizes))
+
+
+@pytest.mark.parametrize("build", [vit, bert])
+def test_a_torch_folder_has_its_proof_although_its_checkpoint_has_older_names(me, tmp_path, build):
+    (base := build()).save_pretrained(tmp_path / "base")
+    file = tmp_path / "base" / "model.safetensors"
+    older = {
+        name.replace("LayerNorm.weight", "LayerNorm.gamma"): each.clone() for name, each in load_file(file).items()
+    }
+    save_file(older, file, {"format": "pt"})
+    net = type(base).from_pretrained(tmp_path / "base")
+    net.base_model.requires_grad_(False)
+    result = trained(me, build.__name__, lambda: net, lambda net, _: step(net, net.classifier.bias.sum()))
+
+    folder = result.save(tmp_path / "tuned")
+
+    torch.testing.assert_close(type(base).from_pretrained(folder).state_dict(), result.model.state_dict())
+    verdict = CliRunner().invoke(main, ["models", "verify", str(folder)])
+    assert (verdict.exit_code, "`transformers_version`" in verdict.stdout) == (0, True)
 
 
 def test_a_torch_folder_has_the_frozen_weights_that_transformers_would_compute_again(me, tmp_path):

@@ -114,14 +114,17 @@ class Examples:
         weights = np.concatenate([class_weights(part, classes) for part in chunks_of(self.y)])
         return replace(self, weights=weights if self.weights is None else weights * self.weights)
 
-    def require_features(self, shape: tuple[int | None, ...]) -> None:
+    def require_features(self, shape: tuple[int | None, ...], *, as_keras: bool = False) -> None:
         """Raise DataError unless each example's features have the model's input `shape`, where None allows any length.
+
+        With `as_keras`, a last axis of length 1 may be missing or surplus.
 
         Raises:
             DataError: The shapes differ (FL-DATA-SHAPE).
         """
         given = self.x.shape[1:]
-        if len(given) != len(shape) or any(want not in (None, have) for want, have in zip(shape, given, strict=True)):
+        taken = keras_shape(given, shape) if as_keras else given
+        if len(taken) != len(shape) or any(want not in (None, have) for want, have in zip(shape, taken, strict=True)):
             message = f"each example has features of the shape {list(given)}, the model takes {_format_shape(shape)}"
             raise DataError(message, code="FL-DATA-SHAPE")
 
@@ -258,6 +261,13 @@ def require_max_examples(count: int, max_examples: int) -> None:
     if count > max_examples:
         message = f"there are {count} examples, the task allows {max_examples}"
         raise DataError(message, code="FL-DATA-TOO-MANY")
+
+
+def keras_shape(given: tuple[int, ...], wanted: tuple[int | None, ...]) -> tuple[int, ...]:
+    """Return an example's shape as Keras gives it to a model's input: it adds or drops a last axis of length 1."""
+    if len(given) == len(wanted) - 1 and wanted[-1] == 1:
+        return (*given, 1)
+    return given[:-1] if len(given) == len(wanted) + 1 and given[-1] == 1 else given
 
 
 def _format_shape(shape: tuple[int | None, ...]) -> str:

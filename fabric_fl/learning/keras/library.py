@@ -9,10 +9,16 @@ from fabric_fl.learning.framework_names import optimizer_fields
 from fabric_fl.learning.library import DescribedLibrary
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.tff.model import describe_keras_model
+from fabric_fl.learning.tff.unwrap import is_from
 
 if TYPE_CHECKING:
     from fabric_fl.learning.own_code.containers import Containers
     from fabric_fl.learning.own_code.weights import Weights
+
+
+def is_keras_model(thing: Any) -> bool:
+    """Return whether an object is a model of Keras 2 or 3."""
+    return is_from(thing, "keras", "tf_keras") and hasattr(type(thing), "fit")
 
 
 class Keras(DescribedLibrary):
@@ -22,7 +28,8 @@ class Keras(DescribedLibrary):
         self._containers = containers
 
     def is_model(self, thing: Any) -> bool:
-        return hasattr(thing, "trainable_weights")
+        # The class is asked first, because the property raises ValueError in a model that is not built.
+        return hasattr(type(thing), "trainable_weights") or hasattr(thing, "trainable_weights")
 
     def weights(self, model: Any) -> Weights:
         from fabric_fl.learning.own_code.keras_weights import KerasWeights

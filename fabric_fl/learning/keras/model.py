@@ -12,6 +12,7 @@ from importlib.metadata import PackageNotFoundError, version
 from typing import Any
 
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.aggregation.tensors import loadable_arrays
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
 from fabric_fl.learning.keras.convert import HARD_SIGMOID, MASK_PROPAGATING_LAYERS, as_keras_3
 from fabric_fl.learning.models.layer_allowlist import LAYERS, check_architecture
@@ -91,7 +92,7 @@ def build_keras_3_model(architecture: str, weights: ModelBlob | None = None) -> 
         if kind in LAYERS - {"Embedding"}:  # Embedding creates masks itself.
             layer.supports_masking = kind in MASK_PROPAGATING_LAYERS
     if weights is not None:
-        model.set_weights(weights.tensors.arrays())
+        model.set_weights(loadable_arrays(weights.tensors))
     return model
 
 

@@ -14,11 +14,13 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import Layout, ModelBlob, Tensors
+from fabric_fl.aggregation.tensors import loadable_arrays
 from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
+from fabric_fl.learning.keras.batch_normalisation import require_frozen_statistics
 from fabric_fl.learning.keras.dp_sgd import KerasDPSGD, require_dp_sgd_support
 from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.keras.model import build_keras_3_model, keras_3, require_keras_3
@@ -122,7 +124,7 @@ class KerasTrainer(BaseTrainer):
                 after = network.get_weights()
                 if not all(np.isfinite(array).all() for array in after):
                     raise TrainingError("training diverged: the weights are not finite any more")
-                deltas.append([old - new for old, new in zip(model.tensors.arrays(), after, strict=True)])
+                deltas.append([old - new for old, new in zip(loadable_arrays(model.tensors), after, strict=True)])
                 counts.append(len(arrays[0]))
         mean = weighted_mean(deltas, counts)
         return TrainResult(Tensors(dict(zip(model.tensors.names, mean, strict=True))), sum(counts))
@@ -172,20 +174,22 @@ class KerasTrainer(BaseTrainer):
         """Return the task's Keras model with the given weights loaded, building and checking it on first use."""
         if self._key != (task.setup, model.layout):
             require_kind(task, KIND)
+            if task.privacy is not None:
+                require_frozen_statistics(KIND, task.architecture)
             self._read(task)
             self._model = build_keras_3_model(task.architecture, model)
             require_same_outputs(task.architecture, self._model)
             self._interface = Interface.of(self._model, task.loss)
             require_weighted_classes(self._class_weight, task.loss, self._interface.classes)
             self._key = task.setup, model.layout
-        self._model.set_weights(model.tensors.arrays())
+        self._model.set_weights(loadable_arrays(model.tensors))
         return self._model
 
     def _train_one_client(
         self, network: Any, task: TrainingTask, model: ModelBlob, arrays: Sequence[Array], seed: int
     ) -> None:
         """Train the Keras model from the global weights on one local client's features, labels and sample weights."""
-        network.set_weights(model.tensors.arrays())
+        network.set_weights(loadable_arrays(model.tensors))
         if task.privacy is not None:
             KerasDPSGD(network, _make_keras_loss(task.loss), task, keras_3().config.backend()).learn(arrays)
             return
@@ -230,7 +234,7 @@ def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Ite
 
     before = [variable.regularizer for variable in network.weights]
     corrections = [0.0] * len(before) if task.correction is None else task.correction.arrays()
-    for variable, *parts in zip(network.weights, before, model.tensors.arrays(), corrections, strict=True):
+    for variable, *parts in zip(network.weights, before, loadable_arrays(model.tensors), corrections, strict=True):
         variable._regularizer = partial(term, *parts)  # The public setter takes only Keras's own class.
     try:
         yield

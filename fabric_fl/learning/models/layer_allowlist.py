@@ -124,13 +124,15 @@ def _require_allowed_values(value: Any, depth: int) -> None:
             if key.endswith("activation") and (not isinstance(item, str | None) or item not in ACTIVATIONS):
                 known = ", ".join(sorted(name for name in ACTIVATIONS if name))
                 raise _unsafe_model_error(f"it has an activation {_truncated_repr(item)}", f"Choose one of {known}.")
+            if key == "dtype" and item == "string":
+                raise _unsafe_model_error("it takes text", "Turn the text into numbers first, with one vocabulary.")
             if key == "dtype" and (not isinstance(item, str | None) or item not in DTYPES):
                 raise _unsafe_model_error(f"it computes in {_truncated_repr(item)} instead of float32", _FLOAT32)
             _require_allowed_values(item, depth + 1)
 
 
 def _check_object(value: dict[str, Any]) -> None:
-    """Reject a serialised Keras object whose class or module is not allowed, and trainable BatchNormalization."""
+    """Reject a serialised Keras object whose class or module is not allowed."""
     name, module, registered = (value.get(key) for key in ("class_name", "module", "registered_name"))
     if name in ("TFOpLambda", "SlicingOpLambda"):
         raise _unsafe_model_error(
@@ -145,12 +147,8 @@ def _check_object(value: dict[str, Any]) -> None:
     if registered not in (None, name):
         raise _unsafe_model_error(f"it calls {name} by the registered name {_truncated_repr(registered)}", _OWN_CLASS)
     config = value.get("config")
-    if name == "BatchNormalization" and not (isinstance(config, dict) and config.get("trainable") is False):
-        raise ModelError(
-            "BatchNormalization keeps statistics of each organisation's batches, which federated averaging leaves out",
-            code=_UNSAFE,
-            remedy="Use GroupNormalization or LayerNormalization, or set trainable=False on a pretrained layer.",
-        )
+    if isinstance(config, dict) and config.get("renorm") and config.get("trainable") is not False:
+        raise _unsafe_model_error("it has a BatchNormalization with `renorm`", "Leave out `renorm`.")
 
 
 def _unsafe_model_error(reason: str, remedy: str) -> ModelError:

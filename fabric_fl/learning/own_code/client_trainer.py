@@ -12,6 +12,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.aggregation.tensors import loadable_arrays
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, OptionError, TrainerError
 from fabric_fl.learning.nested_arrays.convert import as_array
@@ -19,7 +20,6 @@ from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.own_code.accounting import unlike_error, watch_array
 from fabric_fl.learning.own_code.base import NoExamplesError, OwnCodeTrainer
 from fabric_fl.learning.own_code.local_metrics import numbers_in
-from fabric_fl.learning.own_code.models import values_of
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.task_config import config_of
@@ -74,7 +74,7 @@ class ClientTrainer(OwnCodeTrainer):
             np.array(np.rint(array), integers[place])
             if place in integers
             else np.array(array, "f8" if place in doubles else "f4")
-            for place, array in enumerate(values_of(model))
+            for place, array in enumerate(loadable_arrays(model.tensors))
         ]
         parameters = list(sent)
         for place, unsent in sorted(self._unsent.items()):
@@ -109,7 +109,7 @@ class ClientTrainer(OwnCodeTrainer):
         self._local_arrays.save(task.round, parts, self._account.changed_local)
         if numbers := numbers_in(metrics):
             self.site.metrics.log(task.round, **numbers)
-        first = [np.rint(array) if at in integers else array for at, array in enumerate(values_of(model))]
+        first = [np.rint(array) if at in integers else array for at, array in enumerate(loadable_arrays(model.tensors))]
         last = [part.value for place, part in enumerate(parts) if place not in self._unsent]
         return first, last, require_count(count, f"`fit` of {self.site.name} has returned")
 
@@ -172,10 +172,13 @@ class ClientTrainer(OwnCodeTrainer):
         with self.site.calling("get_parameters"):
             own = self._client.get_parameters({}) if hasattr(self._client, "get_parameters") else []
         if not 0 <= place < len(own):
+            name = next((name for at, name, *_ in self._architecture.listing if at == place), str(place))
             raise ModelError(
-                f"parameter {place} stays in each organisation, and the task does not hold its values",
+                f"the array {name!r} stays in each organisation, and the task does not hold its values",
                 code="FL-MODEL-OPTION",
-                remedy="Give the client the method `get_parameters(config)`, which returns all its parameters.",
+                remedy="Give the client the method `get_parameters(config)`, which returns all its parameters. If the "
+                "array holds constants that all members may read, such as agreed class weights, the creator can write "
+                f'`weights_of(model, send=["{name}"])` in a new task.',
             )
         return np.array(own[place])
 

@@ -8,6 +8,7 @@ from typing import Any
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.client_trainer import ClientTrainer
+from fabric_fl.learning.own_code.compiled_trainer import CompiledTrainer, uses_keras_fit
 from fabric_fl.learning.own_code.fit_trainer import FitTrainer
 from fabric_fl.learning.own_code.site import Site
 from fl_chaincode.records import Task
@@ -22,13 +23,16 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
         OptionError: An argument is unknown, missing, or would have no effect.
     """
     given = {name: value for name, value in options.items() if value is not None}
-    if unknown := [name for name in given if name not in _OPTIONS]:
+    is_compiled = uses_keras_fit(given)
+    known = (*_OPTIONS, "class_weight") if is_compiled else _OPTIONS
+    if unknown := [name for name in given if name not in known]:
+        advice = "Epochs and batch size are arguments of `create_task`; apply others" if is_compiled else "Apply it"
         raise OptionError(
             f"{task.id} is trained with your own code, so `{unknown[0]}` would have no effect",
-            remedy=f"Apply it in your `fit`. The options of such a task are {', '.join(_OPTIONS)}.",
+            remedy=f"{advice} in your `fit`. The options of such a task are {', '.join(known)}.",
         )
     if "client" not in given:
-        return FitTrainer(task, site, data, holdout, **given)
+        return (CompiledTrainer if is_compiled else FitTrainer)(task, site, data, holdout, **given)
     client = given.pop("client")
     if others := [name for name, value in {"data": data, "holdout": holdout, **given}.items() if value is not None]:
         raise OptionError(

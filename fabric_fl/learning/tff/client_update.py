@@ -1,7 +1,8 @@
 """The local training loop of TensorFlow Federated (TFF), which the caller traces into a TensorFlow graph.
 
 Model, optimizer and order of operations are those of `tff.learning.templates.build_model_delta_client_work`. Unlike
-TFF, and like Keras, this loop applies masks and the constraints of weights.
+TFF, and like Keras, this loop applies masks and the constraints of weights, and returns the change of running
+statistics.
 """
 
 from __future__ import annotations
@@ -134,7 +135,7 @@ class ClientUpdate:
         options: Any,
         correction: Sequence[Any] = (),
     ) -> list[Any]:
-        """Return initial minus final weights, in the model's order; of weights that are not trained, zeros.
+        """Return initial minus final weights, running statistics included, in the model's order.
 
         Args:
             initial: Weights, float32.
@@ -186,11 +187,7 @@ class ClientUpdate:
             lambda index, state: step(state, batch(batches.starts[index], batches.ends[index])),
             state,
         )
-        learnt = {id(variable) for variable in trained}
-        return [
-            array - variable if id(variable) in learnt else tf.zeros_like(array)
-            for variable, array in zip(self.variables, initial, strict=True)
-        ]
+        return [array - variable for variable, array in zip(self.variables, initial, strict=True)]
 
     def _corrected(
         self, gradients: Sequence[Any], initial: Sequence[Any], correction: Sequence[Any]
@@ -214,7 +211,7 @@ def _inlined_tff_model(keras_model: Any, loss: str, input_spec: Any) -> Any:
     As separate functions, they would lose masks and the losses of activity regularisers.
     """
     with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", "Batch Normalization contains")  # TFF also says so of a frozen layer.
+        warnings.filterwarnings("ignore", "Batch Normalization contains")  # Our updates include its statistics.
         model = as_tff_model(keras_model, loss, input_spec)
     model.get_metrics().clear()  # Nothing reads them, and they would compute the loss again in each step.
     for name in ("forward_pass", "predict_on_batch"):

@@ -113,7 +113,7 @@ class Clients:
             clients = {name: examples.weighted(self._class_weight or {}) for name, examples in clients.items()}
         for name, examples in clients.items():
             with naming_client(name):
-                examples.require_features(input_shape)
+                examples.require_features(input_shape, as_keras=True)
         if max_examples is not None:
             require_max_examples(sum(len(examples) for examples in clients.values()), max_examples)
         return clients

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from contextlib import ExitStack
 from functools import cached_property
 from typing import Any
 
@@ -28,6 +29,8 @@ class Evaluator:
         self._weights = keras_model.weights
         self._update = ClientUpdate(keras_model, task)
         self._interface = interface
+        layers = keras_model._flatten_layers()
+        self._normalisations = [layer for layer in layers if layer.trainable and hasattr(layer, "moving_mean")]
 
     # Tracing can take seconds, and few processes need both functions, so each is traced on first use.
 
@@ -57,7 +60,7 @@ class Evaluator:
         return total / len(x), np.concatenate(predictions)[counted], y[counted]
 
     def gradient(self, weights: Sequence[Array], x: Array, y: Array, batch_size: int = 1024) -> list[Array]:
-        """Return the gradient of the mean loss on these examples for each weight, float32; zeros if not trainable."""
+        """Return the gradient of the mean loss on these examples for each weight, float32; zeros if it is frozen."""
         self._assign_model_weights(weights)
         totals: list[Array] = []
         for count, batch in _batches(x, y, batch_size):
@@ -81,10 +84,15 @@ class Evaluator:
         return (loss, predictions) if mask is None else (loss, predictions, mask)
 
     def _batch_gradient(self, x: Any, y: Any) -> list[Any]:
-        """Return the gradient of a batch's loss for each of the model's weights; zeros for those not trained."""
+        """Return the gradient of a batch's loss for each of the model's weights; zeros for frozen ones."""
         tf = tensorflow()
-        trained = self._update.trained
-        with tf.GradientTape() as tape:
+        statistics = [weight for layer in self._normalisations for weight in (layer.moving_mean, layer.moving_variance)]
+        trained = (*self._update.trained, *statistics)
+        with tf.GradientTape() as tape, ExitStack() as restore:
+            tape.watch(statistics)
+            for layer in self._normalisations:  # The fused operation has no gradient for its statistics.
+                restore.callback(setattr, layer, "fused", layer.fused)
+                layer.fused = False
             loss, *_ = self._forward_batch(x, y)
         gradients = tape.gradient(loss, trained, unconnected_gradients=tf.UnconnectedGradients.ZERO)
         known = {id(variable): tf.convert_to_tensor(slope) for variable, slope in zip(trained, gradients, strict=True)}

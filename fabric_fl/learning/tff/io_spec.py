@@ -9,7 +9,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.examples import Examples
+from fabric_fl.learning.datasets.examples import Examples, keras_shape
 from fabric_fl.learning.datasets.lazy_array import rows_per_chunk
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.tff.runtime import tensorflow
@@ -66,8 +66,9 @@ class Interface:
         Raises:
             DataError: The features or labels cannot be converted without changing their values.
         """
-        examples.require_features(self.input_shape)
+        examples.require_features(self.input_shape, as_keras=True)
         x = _cast_or_raise(np.asarray(examples.x), self.input_dtype, "features")
+        x = x.reshape(len(x), *keras_shape(x.shape[1:], self.input_shape))
         labels = np.asarray(examples.y)
         shape = labels.shape[1:]
         if not _shape_matches(shape, self.label_shape):

@@ -15,6 +15,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
+from fabric_fl.aggregation.tensors import loadable_arrays
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE
 from fabric_fl.learning.keras.convert import as_keras_2, is_of_keras_3
@@ -64,6 +65,8 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
     if not hasattr(model, "to_json"):
         message = f"a {type(model).__name__} is not a Keras model"
         raise ModelError(message, code="FL-MODEL-KIND", remedy="Pass a Sequential or functional Keras model.")
+    if type(model).__name__ == "Sequential" and not model.built:  # Keras cannot write it as JSON.
+        _require_built(model)
     try:
         architecture = as_keras_2(model.to_json())
     except (NotImplementedError, TypeError, ValueError) as error:
@@ -216,7 +219,7 @@ def build_keras_model(architecture: str, weights: ModelBlob | None = None) -> An
         raise ModelError(
             f"the architecture has weights of other shapes than the {len(expected)} tensors", code="FL-MODEL-SHAPE"
         )
-    for variable, values in zip(model.weights, weights.tensors.arrays(), strict=True):
+    for variable, values in zip(model.weights, loadable_arrays(weights.tensors), strict=True):
         variable.assign(values)
     return model
 

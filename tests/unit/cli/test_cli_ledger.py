@@ -160,8 +160,8 @@ def test_creating_a_task_publishes_its_model_and_locks_its_budget(call, created,
 def test_creating_the_same_task_again_changes_nothing(call, created, task_file):
     assert call("task", "create", task_file).stdout == (
         f"Task task-1 is open for {ONE}, {TWO}, {THREE}. "
-        f"In this task, updates are plain: {ONE}, {TWO}, {THREE} can read each of them, never the data. "
-        f"{ONE}, {TWO}, {THREE} check it: any two of these three together can commit a wrong model.\n"
+        "In this task, updates are plain: the trainers can read each of them, never the data. "
+        "The trainers check it: any two of these three together can commit a wrong model.\n"
     )
     assert created["Org1MSP"].balance("Org1MSP") == 10
 
@@ -208,6 +208,12 @@ def test_task_list_shows_status_models_creator_and_budget(call, created):
 
     assert header.split() == ["TASK", "STATUS", "MODELS", "CREATOR", "BUDGET"]
     assert cells(row) == ["task-1", "created", "0/1", "Hospital 1", "90"]
+
+
+def test_creating_an_ended_task_again_says_so(call, created, task_file):
+    created["Org1MSP"].cancel_task("task-1")
+
+    assert "exists already, and has ended: 0 of 1 models" in call("task", "create", task_file).stdout
 
 
 def test_a_task_is_shown_in_sentences(call, created):
@@ -383,7 +389,7 @@ def test_plain_option_creates_an_unmasked_task_from_a_masked_file(call, clients,
     task_file.write_text(f"{text}masking: {{groups: 1}}\n")
 
     masked = call("task", "create", task_file).stdout
-    assert f"members read only sums over {ONE}, {TWO}, {THREE}" in masked
+    assert "members read only sums over the trainers" in masked
     task_file.write_text(task_file.read_text().replace("id: task-1", "id: task-2"))
     assert f"{ONE}, {TWO}, {THREE} can read each of them" in call("task", "create", "--plain", task_file).stdout
     assert clients["Org1MSP"].task("task-2").masking is None

@@ -62,8 +62,7 @@ UNSAFE = {
     "a precision policy": model(layer("Dense", units=1, dtype={"class_name": "Policy", "config": {"name": "x"}})),
     "a subclassed model": {"class_name": "MyModel", "config": {}},
     "a list": [],
-    "batch normalisation": model(layer("BatchNormalization", trainable=True)),
-    "batch normalisation that does not say": model(layer("BatchNormalization")),
+    "batch renormalisation": model(layer("BatchNormalization", renorm=True)),
 }
 
 
@@ -75,11 +74,10 @@ def test_unsafe_architecture_is_rejected(name):
     assert refusal.value.remedy
 
 
-def test_frozen_batch_normalisation_is_accepted_and_the_refusal_names_the_remedy():
-    check_architecture(json.dumps(model(layer("BatchNormalization", trainable=False))))
-    with pytest.raises(ModelError) as refusal:
-        check_architecture(json.dumps(model(layer("BatchNormalization", trainable=True))), own=True)
-    assert "GroupNormalization" in refusal.value.remedy
+def test_a_model_of_text_is_told_to_use_numbers():
+    with pytest.raises(ModelError, match="it takes text") as refusal:
+        check_architecture(json.dumps(model(layer("InputLayer", dtype="string"))), own=True)
+    assert "vocabulary" in refusal.value.remedy
 
 
 @pytest.mark.parametrize(

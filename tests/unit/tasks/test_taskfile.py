@@ -71,7 +71,7 @@ def stop_of(path):
 @pytest.mark.parametrize("written", ["0.95", '"0.95"', "95 %", "95%", "0.950", "9.5e-1", '".95"', "950000"])
 def test_stop_target_accepts_decimals_percentages_and_millionths(task_file, written):
     stop, notes = stop_of(task_file(f"stop: {{metric: accuracy, direction: max, target: {written}, min_delta: 0.001}}"))
-    assert (stop.target, stop.min_delta, notes) == (950_000, 1000, ())
+    assert (stop.target, stop.min_delta, bool(notes)) == (950_000, 1000, written == "950000")
 
 
 def test_integer_stop_target_means_millionths_and_gets_a_note(task_file):

@@ -1,0 +1,113 @@
+"""The trainer for `train(task, data, model=model)` without `fit`, which needs a compiled Keras model."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext
+from functools import partial
+from numbers import Real
+from typing import Any
+
+from fabric_fl.aggregation import ModelBlob, Tensors
+from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.keras.compiled import KerasFit, has_own_batches, keras_evaluate
+from fabric_fl.learning.keras.dataset_arrays import as_constant_arrays
+from fabric_fl.learning.keras.library import is_keras_model
+from fabric_fl.learning.own_code.fit_trainer import CALL, FitTrainer
+from fabric_fl.learning.own_code.models import SharedModel, is_builder
+from fabric_fl.learning.own_code.site import Site
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
+from fabric_fl.learning.trainer import TrainingTask, TrainResult
+from fl_chaincode.records import Task
+
+logger = logging.getLogger(__name__)
+
+_DEFAULT_OPTIMIZER = ("sgd", "0.1", None)
+_DEFAULT_BATCH_SIZE = 16
+
+
+def uses_keras_fit(options: Mapping[str, Any]) -> bool:
+    """Return whether the options of `train` have no `fit`, and a Keras model or a function that may build one."""
+    model = options.get("model")
+    model = model.model if isinstance(model, SharedModel) else model
+    return options.get("fit") is None and (is_keras_model(model) or is_builder(model))
+
+
+class CompiledTrainer(FitTrainer):
+    """Train and evaluate a compiled Keras model with Keras's own methods.
+
+    Each call gives the user's model object back as it was. So the organisations of a simulation need no copies, which
+    Keras cannot make of every model.
+    """
+
+    def __init__(
+        self,
+        task: Task,
+        site: Site,
+        data: Any,
+        holdout: Any,
+        *,
+        class_weight: Mapping[int, float] | None = None,
+        **options: Any,
+    ) -> None:
+        self._uses_keras_evaluate = holdout is not None and "evaluate" not in options
+        if self._uses_keras_evaluate:
+            options["evaluate"] = partial(
+                keras_evaluate, task.training.batch_size, TrainingTask.from_spec(task).metrics
+            )
+        if isinstance(holdout, Real) and hasattr(data, "element_spec"):
+            data = as_constant_arrays(data)
+        super().__init__(task, site, data, holdout, fit=KerasFit(class_weight), **options)
+        self._is_borrowed = False
+
+    def check(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Check before the first round that the model is compiled, and warn of settings that have no effect on it."""
+        with GLOBAL_RNG_LOCK:
+            self._require_compiled(model, "fit")
+        if (task.optimizer, task.learning_rate, task.decay) != _DEFAULT_OPTIMIZER and task.privacy is None:
+            logger.warning(
+                "the optimizer, learning rate and decay of %s have no effect, because your model trains as it is "
+                "compiled. Set them in `model.compile`",
+                task.id,
+            )
+        super().check(task, model)
+        if task.batch_size != _DEFAULT_BATCH_SIZE and has_own_batches(self._data):
+            logger.warning("the batch size of %s has no effect, because your data come in batches", task.id)
+
+    def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
+        """Call Keras's `fit`, and return the update."""
+        with self._borrowed(model):
+            return super().train(task, model, seed)
+
+    def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors | None:
+        """Return the gradient of the held-out loss; None if it cannot be had."""
+        with self._borrowed(model):
+            return super().holdout_gradient(task, model)
+
+    def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
+        with self._borrowed(model):
+            if self._uses_keras_evaluate:
+                self._require_compiled(model, "evaluate")
+            return super()._evaluate(task, model)
+
+    @contextmanager
+    def _borrowed(self, model: ModelBlob) -> Iterator[None]:
+        """Keep the user's model object from other threads, and restore its weights after the outermost block."""
+        with GLOBAL_RNG_LOCK, nullcontext() if self._is_borrowed or is_builder(self._model) else self._preserved(model):
+            was_borrowed = self._is_borrowed
+            self._is_borrowed = True
+            try:
+                yield
+            finally:
+                self._is_borrowed = was_borrowed
+
+    def _require_compiled(self, model: ModelBlob, missing: str) -> None:
+        own = self._cached_user_weights(model).model
+        if not is_keras_model(own):
+            raise OptionError(f"{self.task.id} is trained with your own code, and `{missing}` is missing", remedy=CALL)
+        if getattr(own, "optimizer", None) is None:
+            raise OptionError(
+                f"the Keras model is not compiled, and `{missing}` is missing",
+                remedy='Compile it first, as in `model.compile("adam", "sparse_categorical_crossentropy")`.',
+            )

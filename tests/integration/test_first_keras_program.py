@@ -1,0 +1,62 @@
+"""A user's first program with Keras 2: any compiled model trains, as the README shows or as its error prints."""
+
+import numpy as np
+import pytest
+from first_keras import FAR, FirstKerasChecks, step_counter, train_drawn_model
+from own_tasks import OwnTask
+from soaking import times
+
+from fabric_fl.learning import DataError, TFFTrainer, TrainingTask, describe_keras_model
+from fabric_fl.learning.tff.runtime import tensorflow
+
+pytestmark = [pytest.mark.tff, pytest.mark.filterwarnings("ignore")]  # TensorFlow's own
+
+
+@pytest.fixture(scope="module")
+def keras():
+    return tensorflow().keras
+
+
+class TestKeras2(FirstKerasChecks):
+    pass
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(times(10, 100)))
+def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path, record_property):
+    record_property("count", 1)
+    train_drawn_model(keras, seed, tmp_path)
+
+
+def test_the_gradient_for_scores_covers_the_running_statistics_of_images(keras):
+    layers = [keras.layers.BatchNormalization(epsilon=1), keras.layers.Flatten()]
+    described = describe_keras_model(keras.Sequential([keras.Input((1, 1, 1)), *layers]), "mean_squared_error")
+    task = TrainingTask("keras", described.architecture, described.loss, "sgd", "0.1", 1, 4, 100)
+    data = np.full((4, 1, 1, 1), 4.0), np.zeros((4, 1))
+
+    gradient = TFFTrainer(data, data).holdout_gradient(task, described.initial)
+
+    # The loss is (4 - mean)² / (variance + 1), at the mean 0 and the variance 1.
+    assert np.ravel(gradient.arrays()[2:]) == pytest.approx([-4, -4])
+
+
+@pytest.mark.parametrize(("batched", "training", "steps"), [(False, {"epochs": 2}, 6), (True, {"steps": 7}, 7)])
+def test_a_data_set_trains_for_the_tasks_epochs_or_steps(keras, tmp_path, batched, training, steps):
+    model, examples = (
+        step_counter(keras, keras.optimizers.legacy.SGD(1.0)),
+        tensorflow().data.Dataset.from_tensor_slices(FAR),
+    )
+
+    update = OwnTask(tmp_path, model, training=training).update(examples.batch(8) if batched else examples, model=model)
+
+    assert (update.delta.arrays()[0].item(), update.num_examples) == (-steps, 40)
+
+
+def test_a_share_is_held_out_of_a_data_set_unless_it_augments(keras, tmp_path):
+    tf, model = tensorflow(), step_counter(keras, "sgd")
+    task, x = OwnTask(tmp_path, model), np.linspace(0, 1, 100, dtype="f4")[:, None]
+    batches = tf.data.Dataset.from_tensor_slices((x, x)).shuffle(100).batch(8)
+
+    assert 70 <= task.trainer(batches, 0.2, model=model).num_examples(task.training) <= 90
+    with pytest.raises(DataError, match="a share cannot be held out"):
+        task.trainer(batches.map(lambda x, y: (x + tf.random.uniform(()), y)), 0.2, model=model)

@@ -6,10 +6,15 @@ Calling a computation directly would start TFF's executor process, which opens a
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from importlib import import_module
+from queue import Empty, LifoQueue
 from typing import Any
 
 from fabric_fl.learning.tff.runtime import federated, tensorflow
+
+_WAIT_S = 0.5
+"""Seconds for which a run waits for a busy session, because a new one takes about as long to optimise its graph."""
 
 
 def as_computation(traced: Any) -> Any:
@@ -41,14 +46,20 @@ def as_computation(traced: Any) -> Any:
 
 
 class ComputationSession:
-    """Run the serialised graph of a `tff.tensorflow.computation` in this process."""
+    """Run the serialised graph of a `tff.tensorflow.computation` in this process.
+
+    Several threads may call `run`, but each gets a separate session of TensorFlow. Some of oneDNN's kernels, such as
+    that of batch and layer normalisation, keep a call's sizes in the kernel, and corrupt memory if calls overlap.
+    """
 
     def __init__(self, computation: Any) -> None:
         tf = tensorflow()
         serialised = computation.to_building_block().proto.tensorflow
         with tf.Graph().as_default() as graph:
             tf.graph_util.import_graph_def(tf.compat.v1.GraphDef.FromString(serialised.graph_def.value), name="")
-        self._session = tf.compat.v1.Session(graph=graph)
+        self._new_session = partial(tf.compat.v1.Session, graph=graph)
+        self._idle: LifoQueue[Any] = LifoQueue()
+        self._idle.put(self._new_session())
         self._parameters = _tensor_names(serialised.parameter)
         self._results = _tensor_names(serialised.result)
         self._initialise = serialised.initialize_op
@@ -56,9 +67,16 @@ class ComputationSession:
     def run(self, arguments: Sequence[Any] = ()) -> list[Any]:
         """Return the computation's results for these arguments. Both are flat lists of arrays."""
         feed = dict(zip(self._parameters, arguments, strict=True))
-        if self._initialise:
-            self._session.run(self._initialise, feed)
-        return list(self._session.run(self._results, feed))
+        try:
+            session = self._idle.get(timeout=_WAIT_S)
+        except Empty:
+            session = self._new_session()
+        try:
+            if self._initialise:
+                session.run(self._initialise, feed)
+            return list(session.run(self._results, feed))
+        finally:
+            self._idle.put(session)
 
 
 def initial_state(process: Any) -> Any:

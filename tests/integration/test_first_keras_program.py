@@ -1,8 +1,10 @@
 """A user's first program with Keras 2: any compiled model trains, as the README shows or as its error prints."""
 
+from concurrent.futures import ThreadPoolExecutor
+
 import numpy as np
 import pytest
-from first_keras import FAR, FirstKerasChecks, step_counter, train_drawn_model
+from first_keras import FAR, FirstKerasChecks, X, step_counter, train_drawn_model
 from own_tasks import OwnTask
 from soaking import times
 
@@ -23,9 +25,25 @@ class TestKeras2(FirstKerasChecks):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(times(10, 100)))
-def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path, record_property):
+def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(
+    keras, seed, tmp_path, caplog, record_property
+):
     record_property("count", 1)
-    train_drawn_model(keras, seed, tmp_path)
+    train_drawn_model(keras, seed, tmp_path, caplog)
+
+
+def test_organisations_that_train_a_normalisation_at_once_get_their_own_results(keras):
+    layers = [keras.layers.Dense(4), keras.layers.LayerNormalization(), keras.layers.Dense(1)]
+    described = describe_keras_model(keras.Sequential([keras.Input((2,)), *layers]), "mean_squared_error")
+    task = TrainingTask("keras", described.architecture, described.loss, "sgd", "0.001", 300, 96, 100)
+    trainers = [TFFTrainer((X[:count], X[:count, 0])) for count in (2, 30, 96)]
+
+    def update(trainer):
+        return trainer.train(task, described.initial, 1).delta.flat().tolist()
+
+    in_turn = list(map(update, trainers))
+    with ThreadPoolExecutor(3) as pool:
+        assert list(pool.map(update, trainers)) == in_turn
 
 
 def test_the_gradient_for_scores_covers_the_running_statistics_of_images(keras):

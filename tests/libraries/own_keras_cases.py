@@ -23,5 +23,5 @@ class TestFirstProgram(FirstKerasChecks):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("seed", range(2, times(3, 30)))
-def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path):
-    train_drawn_model(keras, seed, tmp_path)
+def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path, caplog):
+    train_drawn_model(keras, seed, tmp_path, caplog)

@@ -160,18 +160,19 @@ def assign(variables, arrays):
         variable.assign(array)
 
 
-def plain_fedavg(model, parts, *, keeps_optimizer):
-    """Train a model in place with Keras's `fit`, on four fifths of each of the equally large parts."""
+def plain_fedavg(model, parts, counts, *, keeps_optimizer):
+    """Train a model in place with Keras's `fit`, on so many examples of each part."""
     weights = float_weights(model)
     model.optimizer.build(model.trainable_variables)
     states = [values(model.optimizer.variables)] * len(parts)
     for _ in range(ROUNDS):
         start, trained = values(weights), []
-        for number, part in enumerate(parts):
+        for number, ((x, y), count) in enumerate(zip(parts, counts, strict=True)):
+            features = {name: each[:count] for name, each in x.items()} if isinstance(x, dict) else x[:count]
             assign(weights, start)
             assign(model.optimizer.variables, states[number])
-            model.fit(*part, batch_size=BATCH_SIZE, steps_per_epoch=RECORDS * 4 // 5 // BATCH_SIZE, verbose=0)
+            model.fit(features, y[:count], batch_size=BATCH_SIZE, verbose=0)
             trained.append(values(weights))
             if keeps_optimizer:
                 states[number] = values(model.optimizer.variables)
-        assign(weights, [np.mean(arrays, axis=0) for arrays in zip(*trained, strict=True)])
+        assign(weights, [np.average(arrays, 0, counts).astype("f4") for arrays in zip(*trained, strict=True)])

@@ -39,11 +39,11 @@ def normalised(keras, **options):
     return model
 
 
-def train_drawn_model(keras, seed, folder):
+def train_drawn_model(keras, seed, folder, caplog):
     """Train as the README shows, follow what an error or a problem prints, and compare with plain FedAvg."""
     drawn, followed = DrawnModel(keras, seed), []
     data = {name: drawn.data(part) for part, name in enumerate(NAMES)}
-    program = f"network['North'].create_task('first', model, rounds={ROUNDS})\n"
+    program = f"network['North'].create_task('first', model, rounds={ROUNDS}, seed=1)\n"
     program += "result = network.train('first', data, holdout=0.2)"
     with network_in_memory(folder, []) as network:
         scope = {"fl": fl, "network": network, "data": data, "model": drawn.build()}
@@ -65,6 +65,9 @@ def train_drawn_model(keras, seed, folder):
             program = program.replace("'first'", "'wide'").replace("rounds=", f"{setting[1]}, rounds=")
             followed.append("quantisation")
         initial = network["North"].model("first", 0).tensors.arrays()
+        sent = () if said else network["North"].ledger.updates(scope["result"].committed.task.id, 1)
+        counts = [reveal.num_examples for _, reveal in sent]
+    assert ("Divide the target" in caplog.text) == (drawn.scale >= 1000)
     if said:
         print(f"drawn {seed}: told why not, after {followed}: {drawn}: {said}")
         assert drawn.scale >= 1000 or drawn.input == "unscaled columns"
@@ -78,7 +81,7 @@ def train_drawn_model(keras, seed, folder):
 
     judge.evaluate(*unseen, verbose=0)  # This builds a model without an `Input`.
     ours, first = loss_of(values(float_weights(scope["result"].model))), loss_of(initial)
-    plain_fedavg(judge, list(data.values()), keeps_optimizer="lines" in followed)
+    plain_fedavg(judge, list(data.values()), counts, keeps_optimizer="lines" in followed)
     plain = loss_of(values(float_weights(judge)))
     print(f"drawn {seed}: trained, after {followed}: {drawn}: from {first:.6g} to {ours:.6g}, plain {plain:.6g}")
     # The held-out records and the batches differ, so each gains a little more or less.

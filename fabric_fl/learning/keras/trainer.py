@@ -24,6 +24,7 @@ from fabric_fl.learning.keras.batch_normalisation import require_frozen_statisti
 from fabric_fl.learning.keras.dp_sgd import KerasDPSGD, require_dp_sgd_support
 from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.keras.model import build_keras_3_model, keras_3, require_keras_3
+from fabric_fl.learning.keras.target_scale import warn_of_large_target
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.tff.clients import Clients, client_seed
@@ -92,7 +93,8 @@ class KerasTrainer(BaseTrainer):
                 )
             if task.privacy is not None:
                 require_dp_sgd_support(task, keras_3().config.backend())
-            self._training_arrays(task.max_examples)
+            _, labels, *_ = next(iter(self._training_arrays(task.max_examples).values()))
+            warn_of_large_target(task.loss, labels)
             self._data.warn_of_batches(task.batch_size)
             if self._holdout is not None:
                 if without_state(task.architecture) is not None:

@@ -14,6 +14,7 @@ from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.keras.compiled import KerasFit, has_own_batches, keras_evaluate
 from fabric_fl.learning.keras.dataset_arrays import as_constant_arrays
 from fabric_fl.learning.keras.library import is_keras_model
+from fabric_fl.learning.keras.target_scale import warn_of_large_target
 from fabric_fl.learning.own_code.fit_trainer import CALL, FitTrainer
 from fabric_fl.learning.own_code.models import SharedModel, is_builder
 from fabric_fl.learning.own_code.site import Site
@@ -72,6 +73,8 @@ class CompiledTrainer(FitTrainer):
                 task.id,
             )
         super().check(task, model)
+        if isinstance(self._data, tuple | list) and len(self._data) > 1:
+            warn_of_large_target(self._cached_user_weights(model).model.loss, self._data[1])
         if task.batch_size != _DEFAULT_BATCH_SIZE and has_own_batches(self._data):
             logger.warning("the batch size of %s has no effect, because your data come in batches", task.id)
 

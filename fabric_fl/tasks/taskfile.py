@@ -45,7 +45,7 @@ from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, wi
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, LEDGER_NAMES, NO_DEADLINE, NO_RULE, RECOMMENDED_SCORING, with_defaults
 from fabric_fl.tasks.taskgroup import CURVES
-from fabric_fl.tasks.training_checks import require_measured, require_own_layers, require_training
+from fabric_fl.tasks.training_checks import direction_warnings, require_measured, require_own_layers, require_training
 from fabric_fl.tasks.warm_start import Fetch, earlier_model, exists, names_earlier_model
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.records import Task
@@ -68,6 +68,8 @@ _LINKED_MODEL = "{kind: logistic}"
 _FILES = ("architecture", "loss", "initial")
 OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own", "config")
 """Fields that the value `none` turns off, so that a continuing task does not inherit them."""
+STOP_DIRECTION = "stop.direction"
+"""Among a draft's `defaults` if its `stop` names no direction."""
 _START = {"joined": "joined", "at once": None}
 _DECIMALS = {
     name: fields_of(part, Decimal, Fraction)
@@ -319,6 +321,9 @@ def _build_draft(
     spec = with_guard(spec, initial, choice, usual_lengths)
     notes += _older_jobs_warning(spec, fields.get("training", root))
     defaults = frozenset({*spec, "guard"} - fields.keys() - taken - {"model", "config"})
+    if isinstance(spec.get("stop"), dict) and not ("stop" in fields and "direction" in fields["stop"].plain()):
+        defaults |= {STOP_DIRECTION}
+        notes += tuple(map(fields.get("stop", root).remark, direction_warnings(spec["stop"])))
     return TaskDraft(spec, initial, notes, request, defaults, uninherited, choice)
 
 
@@ -490,8 +495,7 @@ def _convert_to_decimal_text(part: Any, given: Field | None, decimals: Collectio
 def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
     """Convert a stop rule's `target` and `min_delta` to whole millionths, in place.
 
-    An integer already counts as millionths. Yield a warning for an integer from 1 to 100, which may be meant as per
-    cent.
+    An integer already counts as millionths. Yield a warning for each one but 0.
     """
     if not isinstance(part, dict):
         return
@@ -500,10 +504,11 @@ def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
             continue
         if isinstance(part[name], int):
             value = part[name]
-            if 1 <= value <= 100:
+            if value:
+                per_cent = f"for {value} % write {value / 100:g}, " if 1 <= value <= 100 else ""
                 yield inner.remark(
                     f"{value} means {value} millionths, which is {value / 10**6:f}; "
-                    f"for {value} % write {value / 100:g}, for the number {value} write {value}.0"
+                    f"{per_cent}for the number {value} write {value}.0"
                 )
             continue
         millionths = inner.number() * 10**6

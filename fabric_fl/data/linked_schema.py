@@ -319,7 +319,7 @@ def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
 
 def _parse_cut_point_texts(place: Field) -> Iterator[str]:
     for number in place.sequence(1, _MAX_CUTS):
-        yield number.word(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
+        yield number.decimal(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
 
 
 Crossing = LinkedLayout

@@ -50,7 +50,7 @@ def policy_of(place: Field) -> Policy:
     fields = place.mapping(("actions",), ("discount", "scale", "state"))
     actions = _parse_distinct_names(fields["actions"], 2)
     discount, scale = (
-        fields[name].word(_DECIMAL, "a number such as 0.9") if name in fields else default
+        fields[name].decimal(_DECIMAL, "a number such as 0.9") if name in fields else default
         for name, default in (("discount", Policy.discount), ("scale", Policy.scale))
     )
     if Fraction(discount) >= 1:

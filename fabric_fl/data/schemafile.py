@@ -152,8 +152,8 @@ def _parse_number_column(
             if given.is_mapping:
                 parts = given.mapping(("factor", "zero"))
                 factor = parts["factor"]
-                zeros[unit] = parts["zero"].word(_DECIMAL, "a number, such as 32 for °F where the column is in °C")
-            units[unit] = factor.word(_FACTOR, "a factor above 0, such as 1000, 0.45 or 1/60")
+                zeros[unit] = parts["zero"].decimal(_DECIMAL, "a number, such as 32 for °F where the column is in °C")
+            units[unit] = factor.decimal(_FACTOR, "a factor above 0, such as 1000, 0.45 or 1/60")
             if not all(map(Fraction, units[unit].split("/"))):
                 raise factor.error("expected a factor above 0")
     column = Number(
@@ -161,8 +161,8 @@ def _parse_number_column(
         aliases,
         missing,
         flagged,
-        low=fields["low"].word(_DECIMAL, "a number"),
-        high=fields["high"].word(_DECIMAL, "a number"),
+        low=fields["low"].decimal(_DECIMAL, "a number"),
+        high=fields["high"].decimal(_DECIMAL, "a number"),
         unit=fields["unit"].word(_TEXT, "a unit") if "unit" in fields else None,
         units={unit: ratio(factor) for unit, factor in units.items()},
         decimals=fields["decimals"].integer(0, 9) if "decimals" in fields else 0,
@@ -195,8 +195,8 @@ def _parse_usual_range(place: Field, fields: dict[str, Field]) -> tuple[str, str
     """Parse `usual`: the range that holds two thirds of a numeric column's values."""
     if not place.is_list:
         raise place.error("expected two numbers, the range of two thirds of the values, such as [20, 60]")
-    start, end = (number.word(_DECIMAL, "a number") for number in place.sequence(2, 2))
-    low, high = (fields[bound].word(_DECIMAL, "a number") for bound in ("low", "high"))
+    start, end = (number.decimal(_DECIMAL, "a number") for number in place.sequence(2, 2))
+    low, high = (fields[bound].decimal(_DECIMAL, "a number") for bound in ("low", "high"))
     if not Fraction(low) <= Fraction(start) < Fraction(end) <= Fraction(high):
         raise place.error(f"expected two numbers from {low} to {high}, the smaller one first")
     return start, end
@@ -204,7 +204,7 @@ def _parse_usual_range(place: Field, fields: dict[str, Field]) -> tuple[str, str
 
 def _parse_ratio_increment(place: Field) -> str:
     """Parse a numeric column's `per` field: the increase, such as 5 years, per which effect ratios are reported."""
-    text = place.word(_DECIMAL, "a number above 0, such as 5 for ratios per 5 years")
+    text = place.decimal(_DECIMAL, "a number above 0, such as 5 for ratios per 5 years")
     if Fraction(text) <= 0:
         raise place.error("expected a number above 0, such as 5 for ratios per 5 years")
     return text

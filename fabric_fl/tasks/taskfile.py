@@ -10,6 +10,7 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
+from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -68,6 +69,7 @@ _LINKED_MODEL = "{kind: logistic}"
 _FILES = ("architecture", "loss", "initial")
 OPTIONAL_FEATURES = ("masking", "privacy", "stop", "metrics", "worst", "seed", "own", "config")
 """Fields that the value `none` turns off, so that a continuing task does not inherit them."""
+_MILLIONTHS = ("target", "min_delta")
 _START = {"joined": "joined", "at once": None}
 _DECIMALS = {
     name: fields_of(part, Decimal, Fraction)
@@ -98,6 +100,7 @@ class TaskDraft:
         uninherited: For a task that continues another, a function that builds the draft without that task's settings.
             Earlier releases inherited none, so this draft lets an unchanged file match a task that they created.
         guard: Whether the task is to have the guard against overlong updates; None if the default decides.
+        as_yaml_1_1: A function that returns a draft with an unquoted `1e-3` as text, as releases up to 0.6.0 did.
     """
 
     spec: dict[str, Any]
@@ -107,6 +110,7 @@ class TaskDraft:
     defaults: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
     guard: bool | None = field(default=False, repr=False, compare=False)
+    as_yaml_1_1: Callable[[TaskDraft], TaskDraft] | None = field(default=None, repr=False, compare=False)
 
     def with_terms(self, terms: DataSpec) -> TaskDraft:
         """Return a copy of this task draft that uses the table schema and column histograms in `terms`.
@@ -165,7 +169,26 @@ def read_task_file(path: Path, fetch: Fetch | None = None) -> TaskDraft:
     Raises:
         TaskFileError: The file is not valid. The message names the file, the line and the field.
     """
-    return read_task(load(path, TaskFileError), path, fetch=fetch)
+    root = load(path, TaskFileError)
+    draft = read_task(root, path, fetch=fetch)
+    as_read = deepcopy(draft.spec)
+
+    def as_yaml_1_1(current: TaskDraft) -> TaskDraft:
+        """Return a draft of this file with exponents as text, except in fields that were changed after reading."""
+        earlier = read_task(root.as_yaml_1_1(), path, fetch=fetch)
+        texts = {
+            name: value for name, value in earlier.spec.items() if value != as_read.get(name) == current.spec.get(name)
+        }
+        model = earlier if "model" in texts else current
+        return replace(
+            current,
+            spec=current.spec | texts,
+            initial=model.initial,
+            request=model.request,
+            uninherited=earlier.uninherited,
+        )
+
+    return replace(draft, as_yaml_1_1=as_yaml_1_1)
 
 
 def read_task(
@@ -207,6 +230,8 @@ def _active_fields(fields: Mapping[str, Field], root: Field, *, has_model: bool)
             raise fields[ledger_name].error(f"leave it out: it is the earlier name of `{name}`")
     fields = {LEDGER_NAMES.get(name, name): field for name, field in fields.items()}
     turned_off = [name for name in OPTIONAL_FEATURES if name in fields and fields[name].is_text("none")]
+    if "masking" in fields and fields["masking"].boolean_word:
+        turned_off += [] if fields["masking"].boolean() else ["masking"]
     fields = {name: field for name, field in fields.items() if name not in turned_off}
     if fields["trainers"].is_text(UNANSWERED):
         raise fields["trainers"].error("still to be answered: list the trainers, by their registered names")
@@ -224,21 +249,27 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
     are appended to `turned_off`, so that they are not inherited from an earlier task.
     """
     given = {
-        name: field.plain()
+        name: {} if name == "masking" and field.boolean_word else field.plain()
         for name, field in fields.items()
         if name not in ("model", "policy", "link", "numbers", "plan", "worth", "config", "guard")
     }
     if "config" in fields:
         given["config"] = _read_config(fields["config"])
+    _convert_exponents_to_integers(given, fields, Task)
     for name, part in Task.NESTED.items():
-        if name not in ("model", "privacy") and isinstance(given.get(name), dict):  # files have other fields there
-            fields[name].mapping((), (*part.__annotations__, *(["steps"] if name == "training" else [])))
+        if (
+            name not in ("model", "privacy") and name in given and fields[name].is_mapping
+        ):  # files have other fields there
+            inner = fields[name].mapping((), (*part.__annotations__, *(["steps"] if name == "training" else [])))
+            _convert_exponents_to_integers(given[name], inner, part)
     if not isinstance(given.get("training", {}), dict):
         raise fields["training"].error("expected settings such as {learning_rate: 0.1}")
     for name, decimals in _DECIMALS.items():
         _convert_to_decimal_text(given.get(name), fields.get(name), decimals)
     given.get("training", {}).pop("steps", None)  # `_add_steps` reads it.
     notes = tuple(_convert_stop_rule_to_millionths(given["stop"], fields["stop"])) if "stop" in fields else ()
+    if "config" in fields and fields["config"].is_mapping:
+        notes += tuple(_boolean_warnings(fields["config"]))
     if "patience_s" in fields and (fields["patience_s"].is_text("none") or given["patience_s"] is False):
         given["patience_s"] = NO_DEADLINE
     elif given.get("patience_s") == NO_DEADLINE:
@@ -254,6 +285,21 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
     elif "worth" in fields:
         turned_off.append("worth")
     return given, notes
+
+
+def _convert_exponents_to_integers(given: dict[str, Any], fields: Mapping[str, Field], part: Any) -> None:
+    """Convert a value such as `1e6` in place, if the record `part` has a whole number there."""
+    for name, setting in fields.items():
+        if setting.has_exponent and name not in _MILLIONTHS and name in fields_of(part, int):
+            given[name] = setting.integer(0, MAX_INTEGER)
+
+
+def _boolean_warnings(config: Field) -> Iterator[str]:
+    """Yield a warning for each word such as `NO` or `on`, which YAML takes for a boolean."""
+    for _, setting in config.named(r".+", "a name"):
+        if (word := setting.boolean_word).lower() not in ("", "true", "false"):
+            meant = json.dumps(setting.boolean())
+            yield setting.remark(f'{word} is read as {meant}: write {meant}, or "{word}" if you mean the text')
 
 
 def _read_config(given: Field) -> str:
@@ -496,7 +542,7 @@ def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
     if not isinstance(part, dict):
         return
     for name, inner in given.mapping((), tuple(part)).items():
-        if name not in ("target", "min_delta"):
+        if name not in _MILLIONTHS:
             continue
         if isinstance(part[name], int):
             value = part[name]

@@ -14,6 +14,7 @@ import yaml
 from hlf.osutil.textfile import read_text
 
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # bounded, because `int` rejects thousands of digits
+_EXPONENT = re.compile(r"[+-]?([0-9]{1,20}(\.[0-9]{0,20})?|\.[0-9]{1,20})[eE][+-]?[0-9]{1,2}")
 _NUMBER = re.compile(r"([+-]?(?:[0-9]{1,20}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[eE][+-]?[0-9]{1,2})?)( ?%)?")
 
 
@@ -25,9 +26,13 @@ class Field:
         path: The dotted path of field names that leads to the node.
         source: The file's name for error messages, or "" to omit it.
         error_class: The exception class to raise for invalid content.
+        is_yaml_1_1: Whether `json` takes an unquoted `1e-3` for text, as YAML 1.1 does.
     """
 
-    def __init__(self, node: yaml.Node, path: str, source: str, error_class: type[Exception]) -> None:
+    def __init__(
+        self, node: yaml.Node, path: str, source: str, error_class: type[Exception], *, is_yaml_1_1: bool = False
+    ) -> None:
+        self._is_yaml_1_1 = is_yaml_1_1
         self._node = node
         self._source = source
         self._error_class = error_class
@@ -104,6 +109,27 @@ class Field:
             return value
         return self.string(pattern, meaning)
 
+    def decimal(self, pattern: str, meaning: str) -> str:
+        """Return a number's text as `word` does, but with an exponent written out: `1e-3` gives `0.001`."""
+        text = f"{self.number():f}" if self.has_exponent else ""
+        return text if text and re.fullmatch(pattern, text) else self.word(pattern, meaning)
+
+    def as_yaml_1_1(self) -> Field:
+        """Return a copy in which `json` takes an unquoted `1e-3` for text."""
+        return Field(self._node, self.path, self._source, self._error_class, is_yaml_1_1=True)
+
+    @property
+    def has_exponent(self) -> bool:
+        """Whether the value is an unquoted number with an exponent, such as `1e-3`, in a YAML document."""
+        node = self._node
+        is_unquoted = isinstance(node, yaml.ScalarNode) and node.start_mark is not None and node.style is None
+        return is_unquoted and _EXPONENT.fullmatch(node.value) is not None
+
+    @property
+    def boolean_word(self) -> str:
+        """The word that YAML has taken for a boolean, such as `true` or `NO`; "" for any other value."""
+        return str(self._node.value) if self._is_scalar_of_type("bool") else ""
+
     @property
     def is_null(self) -> bool:
         """Whether the YAML value is null."""
@@ -141,7 +167,7 @@ class Field:
     def integer(self, minimum: int, maximum: int) -> int:
         """Return a YAML value as an integer, rejecting other types, non-decimal notation and values out of range."""
         meaning = f"a whole number from {minimum} to {maximum}"
-        value = self._require_scalar_text("int", meaning)
+        value = f"{self.number():f}" if self.has_exponent else self._require_scalar_text("int", meaning)
         # Reject 0x10, 1_000 and 010, which YAML 1.1 also reads as integers, because they are easily misread.
         if _INTEGER.fullmatch(value) is None or not minimum <= int(value) <= maximum:
             raise self.error(f"expected {meaning}, found {value}")
@@ -182,14 +208,14 @@ class Field:
             return {name: field.json() for name, field in self.named(r"[^\x00-\x1f]{1,200}", "a name")}
         if isinstance(self._node, yaml.SequenceNode):
             return [field.json() for field in self.sequence(minimum=0)]
-        if self._is_scalar_of_type("float"):
+        if self._is_scalar_of_type("float") or (self.has_exponent and not self._is_yaml_1_1):
             return float(self.number())
         if self._is_scalar_of_type("bool"):
             return self.boolean()
         return None if self.is_null else self.plain()
 
     def _field_for_node(self, node: yaml.Node, path: str) -> Field:
-        return Field(node, path, self._source, self._error_class)
+        return Field(node, path, self._source, self._error_class, is_yaml_1_1=self._is_yaml_1_1)
 
     def _is_scalar_of_type(self, *kinds: str) -> bool:
         return isinstance(self._node, yaml.ScalarNode) and self._node.tag in {

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import lru_cache
 
 from fabric_fl.aggregation.millionths import examples_in, is_capped, metric_values
@@ -43,6 +43,8 @@ class Outcome:
         value: The best model's value of `metric`.
         rounding: How the task has rounded its metrics.
         is_one_site: Whether only one validator has measured `value`, which is then no median.
+        metrics: All metrics of the best model.
+        loss_function: The name of the model's loss function.
     """
 
     metric: str
@@ -56,6 +58,8 @@ class Outcome:
     value: float = math.nan
     rounding: Rounding = EXACT
     is_one_site: bool = False
+    metrics: Mapping[str, float] = field(default_factory=dict, hash=False)
+    loss_function: str = ""
 
     @property
     def per_hundred(self) -> str:
@@ -100,7 +104,20 @@ def outcome(
     has_diverged = is_capped(max(0, newest.get("loss", 0)))
     sentence = _DIVERGED if has_diverged else _quality_sentence(metric_name, value, guess, terms, count, rounding)
     curve = curve_metric(newest, is_counted=count is not None)
-    return Outcome(metric_name, curve, newest[metric_name], guess, best, last, count, sentence, value, rounding)
+    return Outcome(
+        metric_name,
+        curve,
+        newest[metric_name],
+        guess,
+        best,
+        last,
+        count,
+        sentence,
+        value,
+        rounding,
+        metrics=measured[best],
+        loss_function=loss,
+    )
 
 
 def curve_metric(metrics: Collection[str], *, is_counted: bool) -> str:
@@ -230,5 +247,5 @@ def _accuracy_sentence(
     comparison = f"{own}; {always} is right for {100 * guess:.{digits}f}."
     # A difference within two standard errors of the accuracy may be chance.
     if examples and abs(value - guess) <= 2 * math.sqrt(max(value * (1 - value), 0.01) / examples):
-        return f"{comparison} {examples} records are too few to detect a difference."
+        return f"{comparison} On {examples:,} records, accuracy cannot distinguish the two."
     return comparison

@@ -233,7 +233,7 @@ def told_of(accuracy, examples):
 def test_prediction_headline_compares_the_model_with_the_majority_class():
     both = "The model is right for {} in 100 records; always saying “no” is right for 74."
 
-    assert told_of(76, 250) == both.format(76) + " The data do not show a difference."
+    assert told_of(76, 250).startswith("The model's loss is 0.5, against 0.573 ")
     assert told_of(90, 250) == both.format(90)
 
 
@@ -241,12 +241,12 @@ def test_prediction_headline_uses_the_benefit_totals_if_they_exist():
     terms = DataSpec(scenes.SCHEMA, scenes.COUNTS, "heart-data")
     result = outcome("binary_crossentropy", terms.to_text(), {1: {"accuracy": 800_000, "loss": 400_000}})
     facts = {"records": 1000.0, "right_common": 760.0, "right_guess": 740.0}
+    facts |= {"people": 1000.0, "others": 260.0, "guess": 190.0, "common": 171.0}
     worth = Report("1,000 held-out records of 3 organisations: 18 % smaller.", (), (), ({"model": "common"},), facts)
     told = prediction_headline(terms, result, worth)
 
     assert told.sentence == (
-        "The model is right for 76 in 100 records; always saying “no” is right for 74. The data do not show a "
-        "difference."
+        "The model predicts better than giving all records the same probability: its squared errors are 10.0% smaller."
     )
-    assert told.people == worth.title
+    assert told.people == f"The model is right for 76 in 100 records; always saying “no” is right for 74. {worth.title}"
     assert told.numbers == "Measured on 1,000 held-out records."

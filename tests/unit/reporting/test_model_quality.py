@@ -28,7 +28,7 @@ def test_accuracy_is_stated_per_100_records_beside_the_majority_class():
 
 def test_small_difference_on_few_records_is_called_undetectable():
     # two standard errors of 0.76 on 42 records are 0.13, and on 10,000 0.009
-    assert told({1: measured(0.76, 0.5)}).endswith("42 records are too few to detect a difference.")
+    assert told({1: measured(0.76, 0.5)}).endswith("On 42 records, accuracy cannot distinguish the two.")
     assert told({1: measured(0.76, 0.5, 10_000)}) == (
         "The common model is right for 76.0 of 100 records; always answering “no” is right for 71.0."
     )

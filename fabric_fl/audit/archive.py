@@ -12,6 +12,7 @@ import io
 import json
 import tarfile
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, BinaryIO
@@ -34,6 +35,8 @@ MAX_BYTES_IN_MEMORY = 1 << 27
 _STREAMED = ("blobs/", BLOCKS)
 _MAX_USTAR_BYTES, _MAX_FILE_BYTES = 8**11 - 1, 2**63 - 1
 _CHUNK = 1 << 20
+_COMPRESSED = (b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd", b"PK\x03\x04")  # gzip, bzip2, xz, Zstandard, ZIP
+_INVALID_MANIFEST = (ValueError, KeyError, TypeError, AttributeError, RecursionError)
 
 
 @dataclass(frozen=True)
@@ -135,6 +138,39 @@ def read(path: Path) -> Archive:
         return _read_and_check_archive(path, file)
 
 
+def require_whole(path: Path) -> None:
+    """Reject a file that is empty, compressed or cut short, because nothing about a task follows from that.
+
+    Raises:
+        FabricFLError: The file is not a whole export (FL-AUDIT-FILE).
+    """
+    size = path.stat().st_size
+    with path.open("rb") as file:
+        start = file.read(len(MANIFEST))
+        if start.startswith(_COMPRESSED):
+            raise FabricFLError(f"{path} is compressed", code="FL-AUDIT-FILE", remedy="Unpack it to a .tar file.")
+        file.seek(0)
+        is_cut = MANIFEST.encode().startswith(start) and size < _least_size(file)
+    if is_cut:
+        fault = f"is incomplete: it ends after {size:,} bytes" if size else "is empty"
+        raise FabricFLError(f"{path} {fault}", code="FL-AUDIT-FILE", remedy="Copy or export it again.")
+
+
+def _least_size(file: BinaryIO) -> int:
+    """Return how many bytes an archive must have, as far as its intact beginning shows."""
+    size = _read_header_size(file, MANIFEST)
+    if size is None or size > _MAX_MANIFEST_BYTES:
+        return BLOCK
+    manifest = file.read(size)
+    checksum = _checksum_line(manifest)
+    sizes = [size, len(checksum)]
+    file.seek(-size % BLOCK + BLOCK, io.SEEK_CUR)
+    if file.read(len(checksum)) == checksum:
+        with suppress(*_INVALID_MANIFEST):
+            sizes += [member.size for member in _parse_file_list(json.loads(manifest)["files"])]
+    return sum(BLOCK + each + -each % BLOCK for each in sizes) + len(END)
+
+
 def _read_and_check_archive(path: Path, file: BinaryIO) -> Archive:
     """Parse an open export archive's manifest, checksum and members, with a finding for each altered part."""
     size = _read_header_size(file, MANIFEST)
@@ -155,7 +191,7 @@ def _read_and_check_archive(path: Path, file: BinaryIO) -> Archive:
     try:
         about = json.loads(manifest)
         listed = _parse_file_list(about.pop("files"))
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except _INVALID_MANIFEST:
         return _unreadable_archive(path, f"{MANIFEST}, which is not a manifest,", BLOCK)
     return _read_members(path, file, about, listed)
 

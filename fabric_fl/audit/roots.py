@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from fabric_fl.audit.finding import Finding
 from fabric_fl.errors import FabricFLError
+from hlf.osutil.textfile import read_pem
 
 
 def read_roots(path: Path) -> list[x509.Certificate]:
@@ -73,7 +74,7 @@ def compare_roots(
 
 def _read_pem_certificates(file: Path) -> list[x509.Certificate]:
     try:
-        return x509.load_pem_x509_certificates(file.read_bytes())
+        return x509.load_pem_x509_certificates(read_pem(file))
     except ValueError as error:
         raise _unreadable_roots_error(f"{file} holds no certificate in PEM") from error
 

@@ -143,10 +143,13 @@ def verify_(file: Path, roots: Path | None, out: Output) -> None:
     The exit code is 1 if the file does not pass a check, and 4 if the checks could not be made.
     """
     from fabric_fl.audit import verify
+    from fabric_fl.audit.archive import require_whole
     from fabric_fl.audit.roots import read_roots
 
     with reserving_status_1():
-        checked = verify(file, None if roots is None else read_roots(roots), notify=_print_progress)
+        trusted = None if roots is None else read_roots(roots)
+        require_whole(file)
+        checked = verify(file, trusted, notify=_print_progress)
     out.table(
         ("WHAT", "WHERE", "WHO", "RESULT"), verified_rows(checked, compare=roots is None), verified_value(checked)
     )

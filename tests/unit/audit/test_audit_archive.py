@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gzip
 import hashlib
 import json
 import os
@@ -241,3 +242,13 @@ def test_an_export_without_blocks_does_not_hold(tmp_path: Path, height: int) -> 
         finding.message for finding in verification.findings
     }
     assert not verification.holds
+
+
+def test_an_empty_cut_or_compressed_export_is_not_called_changed(path: Path, tmp_path: Path, call: Any) -> None:
+    whole, copy = path.read_bytes(), tmp_path / "copy.tar"
+    cut = {whole[:size]: (4, "is incomplete") for size in (100, 600, len(whole) // 2, len(whole) - 1)}
+    others = {b"": (4, "is empty"), gzip.compress(whole): (4, "is compressed"), whole[:-1] + b"x": (1, "been changed")}
+    for content, (status, fault) in (cut | others).items():
+        copy.write_bytes(content)
+        done = call("audit", "verify", copy)
+        assert (done.exit_code, fault in done.stdout + done.stderr) == (status, True)

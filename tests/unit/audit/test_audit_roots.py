@@ -56,3 +56,8 @@ def test_unreadable_roots_path_is_named(tmp_path: Path) -> None:
     (tmp_path / "folder.pem").mkdir()
     assert refusal(tmp_path) == f"cannot read {tmp_path / 'folder.pem'}: Is a directory"
     assert "No such file" in refusal(tmp_path / "none.pem")
+
+
+def test_roots_may_be_saved_in_utf_16(tmp_path: Path) -> None:
+    (tmp_path / "ca.pem").write_text(ORG1.ca.certificate_pem.decode(), encoding="utf-16")
+    assert read_roots(tmp_path) == [ORG1.ca.certificate]

@@ -27,7 +27,7 @@ _PRELOADED_MODULES = [
     "fabric_fl.workspace.matching",
     "fabric_fl.analyses.questions.builder",
 ]
-_BYTES_A_SECOND = 2 << 20
+_BYTES_A_SECOND = 1 << 19  # A new question can draft its schema three times, each from all rows.
 _SLOTS = threading.BoundedSemaphore(2)
 """Limits how many tables are read at once, because each may take `MAX_BYTES`."""
 
@@ -69,8 +69,8 @@ def _run_and_wait_for_reply(seconds: float, work: tuple[Any, ...]) -> Any:
         if not receiver.poll(seconds):
             raise _table_too_large_error(f"took longer than {seconds:g} seconds")
         return receiver.recv()
-    except EOFError as error:  # The process ended without a reply, which is taken as a lack of memory.
-        raise _table_too_large_error("took too much memory") from error
+    except EOFError as error:  # A library may abort if it gets no memory, but a process can end for other reasons.
+        raise _table_too_large_error("ended the process that read it, perhaps for lack of memory") from error
     finally:
         receiver.close()
         process.kill()
@@ -97,6 +97,7 @@ def _subprocess_main(
     sender: Connection, max_bytes: int, folder: str, function: Callable[..., Any], arguments: tuple[Any, ...]
 ) -> None:
     """In the subprocess, limit its memory, call the function, and send the result or the error through the pipe."""
+    too_large = _table_too_large_error("took too much memory")
     portability.limit_memory(max_bytes)
     tempfile.tempdir = folder  # the parent deletes it, also after killing this process
     try:
@@ -104,7 +105,7 @@ def _subprocess_main(
     except FabricFLError as error:
         sender.send((None, (error.message, error.code, error.remedy)))
     except MemoryError:
-        sender.close()
+        sender.send((None, (too_large.message, too_large.code, too_large.remedy)))
     except Exception:  # This is a bug, whose details go to the web server's log.
         logger.exception("a table could not be read")
         remedy = "Save it as CSV, with names above the columns, and add it again."

@@ -123,7 +123,8 @@ def limit_memory(max_bytes: int) -> None:
     if resource is not None:
         least, highest = resource.getrlimit(resource.RLIMIT_DATA)
         known = [limit for limit in (least, highest) if limit != resource.RLIM_INFINITY]
-        resource.setrlimit(resource.RLIMIT_DATA, (min([max_bytes, *known]), highest))
+        with suppress(ValueError, OSError):  # macOS refuses a limit below the process's virtual size.
+            resource.setrlimit(resource.RLIMIT_DATA, (min([max_bytes, *known]), highest))
 
 
 def set_mode(descriptor: int, mode: int) -> None:

@@ -1,6 +1,7 @@
 """`run_in_subprocess`: tables are read in a separate process, with limits on memory and time."""
 
 import os
+import resource
 import subprocess
 import sys
 import tempfile
@@ -11,6 +12,7 @@ import pytest
 
 from fabric_fl.data.errors import TableError
 from fabric_fl.workspace.isolated import run_in_subprocess
+from hlf.osutil.portability import limit_memory
 
 
 def refuse(message):
@@ -66,3 +68,11 @@ def test_no_more_than_two_tables_are_read_at_once():
         spans = list(pool.map(lambda _: run_in_subprocess(busy, 0.3), range(4)))
 
     assert max(sum(start <= moment < end for start, end in spans) for moment, _ in spans) <= 2
+
+
+def test_a_refused_memory_limit_is_no_error(monkeypatch):
+    def as_on_macos(*_):
+        raise ValueError("current limit exceeds maximum limit")
+
+    monkeypatch.setattr(resource, "setrlimit", as_on_macos)
+    limit_memory(3 << 30)

@@ -24,7 +24,7 @@ from fabric_fl.cli.support.saved_data_args import with_confirmed
 from fabric_fl.cli.support.session import with_profile
 
 if TYPE_CHECKING:
-    from fabric_fl.data import DataSpec, ReadingOptions, Schema
+    from fabric_fl.data import DataSpec, ReadingOptions, Schema, Table
     from fabric_fl.data.errors import Problem
     from fabric_fl.data.mapping.preview import TablePreview
     from fl_chaincode.records import Task
@@ -270,7 +270,8 @@ def check(
     from fabric_fl.data import examine
     from fabric_fl.data.errors import CELL
 
-    terms = _schema_of(schema, task, profile)
+    record = _load_task(task, profile) if task is not None and schema is None else None
+    terms = _schema_of(schema, task, profile) if record is None else _data_spec_of(record).schema
     reading = with_confirmed(reading, file, task, profile)
     # A file that is too large for memory is read through a temporary folder.
     values = (
@@ -282,8 +283,11 @@ def check(
     complete = int(examined.table.complete().sum()) if examined.table is not None else 0
     records = len(examined.table) if examined.table is not None else 0
     notes = list(examined.notes)
+    used, remark = None, ""
     if not problems and complete < terms.least:
         problems = [f"complete records: {complete}; an organisation needs at least {terms.least} to take part"]
+    if record is not None and profile is not None and examined.table is not None and not problems:
+        used, remark = _records_used(record, file, examined.table, reading, profile)
     questions = [question.sentence for question in examined.questions]
     lines = [*problems, *notes, *questions]
     if lacking := _first_missing_column(terms, examined.problems):
@@ -294,15 +298,40 @@ def check(
         lines.append(f"Correct the cell, or say what its word means in your file: {yes}, {no}, or --missing WORD.")
     elif any(problem.kind == CELL for problem in examined.problems):
         lines.append("Correct the cell. If its word means that there is no value, pass --missing WORD.")
-    counted = f"{records} records, {complete} of them complete"
+    counted = (
+        f"{records} records, {complete} of them complete"
+        if used in (None, complete)
+        else f"{records} records, of which {task} uses {used}"
+    )
     if not problems and questions:
         lines.append(f"{file.name} can be read ({counted}), but answer the questions above before you use it.")
     elif not problems:
         lines.append(f"{file.name} fits: {counted}.")
+    if remark:
+        lines.append(remark)
+        notes.append(remark)
     value = {"fits": not problems, "records": records, "complete": complete, "problems": problems, "notes": notes}
-    out.text("\n".join(lines), value | {"questions": questions})
+    out.text("\n".join(lines), value | {"questions": questions} | ({} if record is None else {"used": used}))
     if problems:
         sys.exit(1)
+
+
+def _records_used(
+    task: Task, file: Path, read: Table, reading: ReadingOptions, profile: Path
+) -> tuple[int | None, str]:
+    """Return how many records the task's job would use, or None and the reason why that is not known."""
+    from fabric_fl.errors import FabricFLError
+    from fabric_fl.tabular.local_table import OwnTable
+    from fabric_fl.workspace.dry_run import records_used
+    from hlf.profile import ConnectionProfile
+
+    table = OwnTable(file, reading=reading)
+    table.reuse(read)
+    try:
+        used = records_used(task, table, ConnectionProfile.load(profile).participant.private)
+    except FabricFLError as error:
+        return None, f"The job would stop: {error.message}. {error.remedy}"
+    return used, "It is not known yet how many of these records the task will use." if used is None else ""
 
 
 def _first_missing_column(schema: Schema, problems: Sequence[Problem]) -> str | None:
@@ -607,13 +636,17 @@ def _histogram_sparkline(cells: Sequence[int]) -> str:
 
 
 def _load_data_spec(task: str, profile: Path | None) -> DataSpec:
+    return _data_spec_of(_load_task(task, profile))
+
+
+def _load_task(task: str, profile: Path | None) -> Task:
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.tasks.taskgroup import Question
 
     if profile is None:
         raise click.UsageError("Name the organisation's folder with --profile or FABRIC_FL_PROFILE.")
     with open_session(profile) as session:
-        return _data_spec_of(Question(session.ledger, task).current)
+        return Question(session.ledger, task).current
 
 
 def _data_spec_of(task: Task) -> DataSpec:

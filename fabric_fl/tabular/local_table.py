@@ -82,6 +82,10 @@ class OwnTable:
         self.rules = rules or self.rules
         self.first, self.memory = FirstSchemas(private), HoldoutMemory(private)
 
+    def reuse(self, table: Table) -> None:
+        """Take records that have already been read from this table's source, so that it is not read again."""
+        self._whole, self._schema, self._parts = table, table.schema, None
+
     @property
     def source(self) -> tuple[Any, Any]:
         """The table's file, DataFrame or cursor, and its holdout: another table, a share to hold out, or None."""

@@ -15,6 +15,9 @@ from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of, inline
 
 MAX_BYTES = 900_000
 """The number of bytes of a file that the page's script sends. A longer text file is truncated."""
+_ONLY_THE_TOP = (
+    f"This form has read only the first {MAX_BYTES // 1000} kB. If the table is sorted, use `fabric-fl task draft`."
+)
 
 
 def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
@@ -27,8 +30,10 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
     Raises:
         TableError: The content is not a table, or has no such column.
     """
+    notes = []
     if len(content) >= MAX_BYTES and not is_workbook(content[:8]):
         content = content[: content.rfind(b"\n") + 1]  # without the row that was cut
+        notes.append(_ONLY_THE_TOP)
     with _temporary_path_for(content) as table:
         try:
             headers = headers_of(table)
@@ -37,7 +42,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
             schema = draft_schema(table, target)
         except TableError as error:
             message = error.message.replace(table.name, "the file")
-            raise TableError(message, code=error.code, remedy=error.remedy) from error
+            raise TableError(message, code=error.code, remedy=" ".join([*notes, error.remedy])) from error
     about = [f"{header}: {why}" for header, why in schema.left_out.items()]
     ranges = [
         {
@@ -49,7 +54,7 @@ def drafted_columns(content: bytes, target: str) -> dict[str, Any]:
         for column in schema.columns
         if column["name"] in schema.questions
     ]
-    drafted = {"schema": schema.to_yaml(), "ranges": ranges, "left_out": about, "notes": list(schema.notes)}
+    drafted = {"schema": schema.to_yaml(), "ranges": ranges, "left_out": about, "notes": [*notes, *schema.notes]}
     return {"headers": headers, **drafted}
 
 

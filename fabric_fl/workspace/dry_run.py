@@ -14,6 +14,7 @@ from fabric_fl.data.counts import Counts
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.models.description import ModelRequest
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.tabular.counts_task import counts_folder, counts_to_send
 from fabric_fl.tabular.plan_check import require_planned_model
 from fabric_fl.tasks.taskgroup import COUNTS, CURVES, counts_id, curves_id, name_of
 from fl_chaincode.records import Task
@@ -32,6 +33,24 @@ def planned_kind(task: Task) -> str:
     """
     plan = DataSpec.from_text(task.data).plan if task.data and kind_of(task.model.kind).is_counting else None
     return task.model.kind if plan is None else str(plan.model.get("kind", COUNTS))
+
+
+def records_used(task: Task, table: OwnTable, private: Path) -> int | None:
+    """Return how many records of a table without a holdout the task's job would use; None if that is not known yet.
+
+    Raises:
+        FabricFLError: The job would reject the table.
+    """
+    terms, kind = DataSpec.from_text(task.data or ""), kind_of(planned_kind(task))
+    if kind.is_counting or terms.crossing is not None:
+        return None
+    if not kind.results:
+        return len(table.parts(terms.schema)[0])
+    counts, _ = counts_to_send(table, terms.schema, counts_folder(private), private, kind.counts)
+    main = next(
+        (each for each in _tasks_to_rehearse(task, terms, counts) if each.model.kind == planned_kind(task)), None
+    )
+    return None if main is None else len(select_records(TrainingTask.from_spec(main), table, private).records)
 
 
 def rehearse(task: Task, terms: DataSpec, counts: Counts, table: OwnTable, private: Path) -> list[SelectedRecords]:

@@ -223,6 +223,7 @@ class _QuestionBuilder:
                 form.about if form.about in others else guess_column(treatments or two or others, TREATMENTS, OUTCOMES)
             )
         used = [name for name in others if name not in unfit and not has_word(name, _REMARKS)]
+        used = [name for name in used if not self._columns.may_name_people(name)]
         if form.used is not None:
             used = [name for name in others if name in form.used]
         elif len(used) > (_MAX_DEFAULT_COVARIATES + 1 if about else MAX_COLUMNS) and self._columns.keeps_reading:

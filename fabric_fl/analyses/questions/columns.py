@@ -21,6 +21,7 @@ from fabric_fl.data.mapping.infer_schema import (
     YES_NO,
     SchemaDraft,
     draft_schema,
+    suggests_person,
 )
 from fabric_fl.data.mapping.preview import OpenQuestion
 from fabric_fl.data.parsing.header_codes import split_legend
@@ -110,6 +111,10 @@ class Columns:
     def has_two_values(self, name: str) -> bool:
         """Return whether a column divides the records into two groups."""
         return self.fields[name]["kind"] == YES_NO or len(self.fields[name].get("levels", ())) == 2
+
+    def may_name_people(self, name: str) -> bool:
+        """Return whether a column was drafted as a category whose levels, which all members read, may be people."""
+        return self.fields[name]["kind"] == CATEGORY and name not in self.form.kinds and suggests_person(name)
 
     def units(self, name: str) -> tuple[str, ...]:
         """Return the units among which the analyst chooses for a number whose unit the table does not name."""

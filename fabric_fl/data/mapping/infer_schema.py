@@ -8,15 +8,14 @@ from __future__ import annotations
 
 import re
 import shlex
-import sys
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date, time
 from decimal import Decimal
 from fractions import Fraction
 from functools import cached_property
-from itertools import islice, pairwise
+from itertools import chain, islice
 from typing import Any, TypeVar
 
 import yaml
@@ -25,6 +24,7 @@ from fabric_fl.data.clarifications import ROWS
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.sheets import marked_rows_question, sheet_question, similar_sheets
 from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, RowBlock, columns_of
+from fabric_fl.data.mapping.cell_counts import CellCounts
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells
@@ -53,6 +53,7 @@ from fabric_fl.data.parsing.units import (
     usual_name,
     without_unit,
 )
+from fabric_fl.data.quality.collinearity import CORRELATION, collinear_columns
 from fabric_fl.data.quality.plausible_ranges import Plausible, plausible
 from fabric_fl.data.quality.row_grain import count_column, count_in, counts_question
 from fabric_fl.data.quality.total_rows import Totals
@@ -78,7 +79,11 @@ from fabric_fl.data.words import (
 from fl_device.totals import begins_totals
 
 _LIMITS = "<>≤≥"
-_MAX_ROWS = 50_000
+_BLOCK_ROWS = 20_000
+_SAMPLED_RECORDS = 200
+_PROPOSED_COLUMNS = 10
+_FEW_VALUES = 10  # A column with at most this many values is kept, even if its header suggests personal data.
+_LEADING_ZERO = re.compile(r"0[0-9]")
 _MAX_CODES = 6  # Integers with at most this many distinct values are category codes, unless the measure is known.
 _MAX_LEVELS = 40
 _MIN_IDENTIFIER = 10**13  # Integers from this size on are identifiers, not measurements.
@@ -177,7 +182,12 @@ def draft_schema(
     chosen_kinds = {sheet.names[_column_index(sheet, name)]: kind for name, kind in (kinds or {}).items()}
     drafts: dict[str, dict[str, Any]] = {}
     left_out: dict[str, str] = {}
-    repeated: dict[str, str] = {}
+    # Even a few patients or machines are no category, because each one's records must stay together.
+    repeated = {
+        name: column.header for name, column in zip(sheet.names, sheet.cells, strict=True) if column.is_repeated
+    }
+    likeliest_id = likeliest(repeated)
+    individuals = 0 if likeliest_id is None else sheet.cells[sheet.names.index(likeliest_id)].distinct
     missing_words, claimed, notes = set[str](), set[str](), list(sheet.notes)
     # The target comes first, so that it keeps its name if another column has the same one.
     for name, column in sorted(zip(sheet.names, sheet.cells, strict=True), key=lambda pair: pair[0] != chosen):
@@ -188,12 +198,12 @@ def draft_schema(
             is_mark_given=options.decimal is not None,
             is_target=name == chosen,
             kind=chosen_kinds.get(name, ""),
+            may_be_group=column.distinct == individuals,
         )
         if isinstance(drafted, str):
             left_out[name] = drafted
-            if column.is_repeated:
-                repeated[name] = column.header
             continue
+        repeated.pop(name, None)
         headers = {heading(header) for header in headers_in_files(_stand_in_column(drafted))}
         if headers & claimed:
             left_out[name] = "another column has the same name"
@@ -225,6 +235,13 @@ def draft_schema(
     schema = Schema(tuple(map(_stand_in_column, columns)), drafts[chosen]["name"] if chosen is not None else "")
     twice = HeaderFinder(schema, options).read(sheet.header).twice
     notes += [duplicate_header_message(name, ways) for name, ways in twice.items()]
+    if chosen is not None:
+        numeric = {
+            fields["name"]: sheet.sample[name]
+            for name, fields in drafts.items()
+            if fields["kind"] == NUMBER and name != chosen
+        }
+        notes += _collinearity_notes(collinear_columns(numeric, mark), drafts[chosen]["kind"])
     group = likeliest(repeated)
     if group is not None:
         del left_out[group]
@@ -257,6 +274,25 @@ def draft_schema(
     )
 
 
+def suggests_person(header: str) -> bool:
+    """Return whether a header suggests that its column identifies people or records."""
+    return is_personal(header) or is_identity(header) or _NUMBERED.fullmatch(heading(header)) is not None
+
+
+def _collinearity_notes(names: Sequence[str], target_kind: str) -> list[str]:
+    """Return a warning about these collinear columns, with a model that suits them; none if there are no columns."""
+    if not names:
+        return []
+    some = [names[index * len(names) // _PROPOSED_COLUMNS] for index in range(_PROPOSED_COLUMNS)]
+    model = {"kind": "linear" if target_kind == NUMBER else "logistic", "columns": some}
+    needs = ", and make the target a yes-no column" if target_kind == CATEGORY else ""
+    return [
+        f"{len(names)} columns are nearly collinear (correlations above {CORRELATION}), so the default network may "
+        "predict badly or diverge. A regression on some of them is safer: "
+        f"write `model: {inline_yaml(model)}` into the task file{needs}"
+    ]
+
+
 def _stand_in_column(fields: Mapping[str, Any]) -> Column:
     """Build a minimal `Column` from a drafted definition, only to list the headers that the column would match."""
     if fields["kind"] != "number":
@@ -270,7 +306,7 @@ def headers_of(data: Any, options: ReadingOptions | None = None) -> list[str]:
     Raises:
         TableError: The data is not a table.
     """
-    return _profile_table(data, options or ReadingOptions(), most=0).names
+    return _profile_table(data, options or ReadingOptions(), is_header_only=True).names
 
 
 class _ColumnProfile:
@@ -286,9 +322,8 @@ class _ColumnProfile:
         codes: For a column declared yes-no, its two words and their counts, if it is not known which means yes.
     """
 
-    def __init__(self, header: str, counts: Counter[object], missing: Sequence[str] = ()) -> None:
-        """Profile a column from its distinct cells, each with the number of records that have it."""
-        no_value = NOTHING | {without_zeros(folded(word)) for word in missing}
+    def __init__(self, header: str, cells: CellCounts, no_value: frozenset[str]) -> None:
+        """Profile a column from its distinct cells. `no_value` has the words that mean a missing value."""
         self.nothing = set[str]()
         self.notes: list[str] = []
         self.quarters: list[str] = []
@@ -296,7 +331,9 @@ class _ColumnProfile:
         self.codes: tuple[tuple[str, int], ...] = ()
         self._counts: Counter[str] = Counter()
         self._spelled: dict[str, object] = {}  # The most frequent spelling of each word.
-        counts = _with_currency_behind(_with_hours(counts))
+        counts = _with_currency_behind(_with_hours(cells.estimated()))
+        seen = counts if counts.total() == cells.seen.total() else _with_currency_behind(_with_hours(cells.seen))
+        self._seen: Counter[str] = Counter()  # Unlike `_counts`, these are never estimates.
         words = {cell: without_zeros(word_of(cell)) for cell in counts}
         if sum(counts[cell] for cell, word in words.items() if word[-1:].isdigit()) * 4 > counts.total():
             words = {cell: _strip_lab_flag(word) for cell, word in words.items()}
@@ -312,6 +349,7 @@ class _ColumnProfile:
                 self.nothing.add(word)
             elif word and word not in ERRORS:
                 self._counts[word] += count
+                self._seen[word] += seen[cell]
                 self._spelled.setdefault(word, cell.number if unit and isinstance(cell, Quantity) else cell)
         if unit and split_header(header)[1] is None:
             written = next(str(cell).strip() for cell, word in words.items() if word.endswith(unit))
@@ -323,6 +361,7 @@ class _ColumnProfile:
         self._unit = written_unit and usual_name(written_unit)
         self._given = self._counts.total()
         self._lacks = self._given < counts.total()
+        self._records_with_value = cells.records - (counts.total() - self._given)
 
     @cached_property
     def _parsed_numbers(self) -> tuple[dict[str, Numbers], Counter[str], bool]:
@@ -350,12 +389,24 @@ class _ColumnProfile:
         return self._parsed_numbers[1]
 
     @property
+    def distinct(self) -> int:
+        """The number of different values that were counted."""
+        return len(self._counts)
+
+    @property
     def is_repeated(self) -> bool:
         """Whether the column's values, if taken as patient IDs, show that patients have several records."""
-        return are_repeated(self._counts)
+        return are_repeated(self._seen)
 
     def drafted(
-        self, mark: str, said: Mapping[str, int], *, is_mark_given: bool, is_target: bool, kind: str = ""
+        self,
+        mark: str,
+        said: Mapping[str, int],
+        *,
+        is_mark_given: bool,
+        is_target: bool,
+        kind: str = "",
+        may_be_group: bool = False,
     ) -> dict[str, Any] | str:
         """Infer the column's definition for a schema, or return the reason why the schema omits the column.
 
@@ -365,6 +416,7 @@ class _ColumnProfile:
             is_mark_given: Whether the owner specified the decimal mark.
             is_target: Whether this is the column to predict.
             kind: The column type that the user has chosen, such as "number"; "" to infer it.
+            may_be_group: Whether the column has as many values as the table has patients or machines.
         """
         if not self._given:
             return "no record has a value"
@@ -374,15 +426,13 @@ class _ColumnProfile:
             return self._draft_as_kind(kind, mark, said, is_mark_given=is_mark_given, is_target=is_target)
         if not is_target and is_birthday(self.header) and self._are_dates():
             return DATES
-        if not is_target and (is_personal(self.header) or _NUMBERED.fullmatch(heading(self.header))):
-            return PERSONAL
         fields: dict[str, Any] = {"name": self._name}
         if said:
             return fields | {"kind": "yes-no"} | self._meanings(said) | self._missing_flag_field(is_target)
         if self._counts.keys() <= YES | NO:
             return fields | {"kind": "yes-no"} | self._missing_flag_field(is_target)
-        if not is_target and is_identity(self.header):
-            return PERSONAL
+        if not is_target and suggests_person(self.header):
+            return PERSONAL if may_be_group else self._draft_despite_header(fields)
         if self._are_dates():
             return DATES
         numbers = self._numbers(mark, is_mark_given=is_mark_given)
@@ -391,20 +441,45 @@ class _ColumnProfile:
             known is None and len(self._counts) <= _MAX_CODES and all(number == int(number) for number in numbers)
         ):
             return self._draft_category(fields, is_target)
-        if (
-            known is None
-            and len(self._counts) == self._given > DEFAULT_MIN_COUNT
-            and _are_consecutive_integers(numbers)
-        ):
+        if known is None and self._is_numbering(numbers):
             return "it numbers the records"
         if not is_target and min(numbers) >= _MIN_IDENTIFIER and all(number == int(number) for number in numbers):
             return PERSONAL
+        if known is None and self._unit is None and self._has_leading_zeros():
+            codes = self._draft_category(fields, is_target, most=_MAX_LEVELS)
+            if not isinstance(codes, str):
+                return codes
+            if not is_target:
+                return "its leading zeros suggest codes, and there are too many different ones"
         return (
             fields
             | {"kind": "number"}
             | self._draft_range_and_unit(numbers, known)
             | self._missing_flag_field(is_target)
         )
+
+    def _draft_despite_header(self, fields: dict[str, Any]) -> dict[str, Any] | str:
+        """Return a column whose header suggests personal data as a category if it has few values; else `PERSONAL`."""
+        if len(self._counts) > _FEW_VALUES or self._are_dates():
+            return PERSONAL
+        drafted = self._draft_category(fields, is_target=False)
+        self.notes.append(
+            f"{self._name}: all members can read its levels in the schema. Remove it if they identify people"
+        )
+        return PERSONAL if isinstance(drafted, str) else drafted
+
+    def _is_numbering(self, numbers: Numbers) -> bool:
+        """Return whether each record has another value, and the numbers follow each other in steps of one."""
+        if not len(self._seen) == self._seen.total() > DEFAULT_MIN_COUNT:
+            return False
+        low, others = min(numbers), self._given - numbers.total()
+        has_no_gap = max(numbers) - low + 1 == self._records_with_value - others
+        return has_no_gap and all((number - low) % 1 == 0 for number in numbers)
+
+    def _has_leading_zeros(self) -> bool:
+        """Return whether more cells begin as the code 0742 does than slips in typing would explain."""
+        padded = sum(count for word, count in self._seen.items() if _LEADING_ZERO.match(word))
+        return padded > max(1, min(DEFAULT_MIN_COUNT, _STRAY_SHARE * self._given))
 
     def _draft_as_kind(
         self, kind: str, mark: str, said: Mapping[str, int], *, is_mark_given: bool, is_target: bool
@@ -494,9 +569,12 @@ class _ColumnProfile:
             )
         return best
 
-    def _draft_category(self, fields: dict[str, Any], is_target: bool) -> dict[str, Any] | str:
-        """Return the column's schema fields as a category, with rare values pooled, or why it cannot be a category."""
-        common = {word: count for word, count in self._counts.items() if count >= DEFAULT_MIN_COUNT}
+    def _draft_category(self, fields: dict[str, Any], is_target: bool, most: int | None = None) -> dict[str, Any] | str:
+        """Return the column's schema fields as a category, with rare values pooled, or why it cannot be a category.
+
+        If `most` is given, only so many of the commonest values become levels.
+        """
+        common = {word: count for word, count in self._seen.most_common(most) if count >= DEFAULT_MIN_COUNT}
         rare = len(self._counts) - len(common)
         if not common or len(common) > _MAX_LEVELS or sum(common.values()) * 2 < self._given:
             return "free text, or too many different words"
@@ -513,10 +591,14 @@ class _ColumnProfile:
         if rare:
             other = next(name for name in ("other", "others", "any other") if name not in common)
             levels.append({"name": other, "aliases": ["*"]})
-            self.notes.append(
-                f"{self._name}: words of fewer than {DEFAULT_MIN_COUNT} records count as {other} ({rare})"
+            which = (
+                f"all but the {most} commonest codes"
+                if len(common) == most
+                else f"words of fewer than {DEFAULT_MIN_COUNT} records"
             )
-        return fields | {"kind": "category", "levels": levels}
+            bound = "" if self._seen.total() == self._given else "at least "
+            self.notes.append(f"{self._name}: {which} count as {other} ({bound}{rare})")
+        return fields | {"kind": "category", "levels": levels} | self._missing_flag_field(is_target)
 
     def _draft_range_and_unit(self, numbers: Numbers, known: Plausible | None) -> dict[str, Any]:
         """Return a numeric column's schema fields for unit, plausible range and decimals.
@@ -601,7 +683,7 @@ def count_records(data: Any, options: ReadingOptions | None = None) -> int:
     Raises:
         TableError: The data is not a table.
     """
-    return _profile_table(data, options or ReadingOptions(), most=sys.maxsize >> 1).records
+    return _profile_table(data, options or ReadingOptions()).records
 
 
 @dataclass(frozen=True)
@@ -616,6 +698,7 @@ class _TableProfile:
         records: The number of records that were read.
         notes: Messages for the table's owner about its sheets and rows.
         unused: By name, the reason why a column cannot be a feature, whatever its cells are.
+        sample: By name, a column's cells in some of the records.
     """
 
     layout: Layout
@@ -625,48 +708,76 @@ class _TableProfile:
     records: int
     notes: list[str]
     unused: dict[str, str]
+    sample: dict[str, list[object]]
 
 
 def _profile_table(
-    data: Any, options: ReadingOptions, most: int = _MAX_ROWS, target: str | None = None
+    data: Any, options: ReadingOptions, target: str | None = None, *, is_header_only: bool = False
 ) -> _TableProfile:
-    """Read up to `most` rows of a table without a schema, and count the distinct values of each column."""
+    """Read a table without a schema, a block of rows at a time, and count the distinct values of each column."""
     layouts = layouts_of(data, options)
     layout, number = headed_layout(layouts)
     header = layout.head[number]
     names, places = distinct_names(header), [position for position, cell in enumerate(header) if word_of(cell)]
     units = units_below(layout.head, number)
     start = number + 1 + bool(units)
-    rows = _data_rows(islice(layout.rows(), start, start + most), header)
+    blocks = _record_blocks(islice(layout.rows(), start, start if is_header_only else None), header)
+    first = next(blocks, [])
     notes, unused = list(layout.notes), dict.fromkeys(layout.hidden_columns, "it is hidden in the sheet")
     if len(sheets := [sheet.sheet for sheet in similar_sheets(layouts)]) > 1:
         notes.append(sheet_question(sheets, layout.sheet).sentence)
-    for key, marked in layout.marked_rows.items():
-        if key not in options.answers:
-            notes.append(marked_rows_question(key, len(marked), max(len(rows), len(marked))).sentence)
-    weights = [1] * len(rows)
-    counted = count_column(header, rows, options.answers.get(ROWS))
+    counted = count_column(header, first, options.answers.get(ROWS))
     if counted is not None and heading(names[counted]) != heading(target or ""):
-        weights, unused[counted] = [count_in(row[counted]) or 0 for row in rows], COUNTS
-    for place, unit_column in unit_columns(header, rows[:HEAD_ROWS]).items():
-        unit = Counter(filter(None, (str(row[unit_column] or "").strip() for row in rows))).most_common(1)[0][0]
+        unused[counted] = COUNTS
+    else:
+        counted = None
+    with_unit = {}
+    for place, unit_column in unit_columns(header, first[:HEAD_ROWS]).items():
+        unit = Counter(filter(None, (str(row[unit_column] or "").strip() for row in first))).most_common(1)[0][0]
         units.setdefault(place, unit)
         unused[unit_column] = f"it has the unit of {names[place]}"
-        for row in rows:  # the range is drafted from the values in the most frequent unit
-            row[place] = row[place] if unit_key(str(row[unit_column])) == unit_key(unit) else ""
+        with_unit[place] = unit_column, unit_key(unit)
+    no_value = NOTHING | {without_zeros(folded(word)) for word in options.missing}
+    counts = {place: CellCounts(no_value) for place in places}
+    records = 0
+    for rows in chain([first], blocks):
+        records += len(rows)
+        for place, (unit_column, unit) in with_unit.items():
+            for row in rows:  # the range is drafted from the values in one unit
+                row[place] = row[place] if unit_key(str(row[unit_column])) == unit else ""
+        for place in places:
+            counts[place].add(_count_cells(rows, place, counted))
+    for key, marked in layout.marked_rows.items():
+        if key not in options.answers:
+            notes.append(marked_rows_question(key, len(marked), max(records, len(marked))).sentence)
     cells = []
     for place in places:
-        counts = Counter[object]()
-        for (cell, weight), times in Counter(zip((row[place] for row in rows), weights, strict=True)).items():
-            counts[cell] += weight * times
         name = " ".join(str(header[place]).split())
         unit = f" ({units[place]})" if is_common_unit(units.get(place, "")) and split_header(name)[1] is None else ""
-        cells.append(_ColumnProfile(name + unit, +counts, options.missing))
+        cells.append(_ColumnProfile(name + unit, counts.pop(place), no_value))
     if COUNTS in unused.values() and ROWS not in options.answers:
         question = counts_question(names[counted or 0])
         notes.append(f"{question.text} The draft assumes that it does. {question.remedy}")
     why = {names[place]: unused[place] for place in places if place in unused}
-    return _TableProfile(layout, header, [names[place] for place in places], cells, len(rows), notes, why)
+    some = first[:: len(first) // _SAMPLED_RECORDS + 1]
+    sample = {names[place]: [row[place] for row in some] for place in places}
+    return _TableProfile(layout, header, [names[place] for place in places], cells, records, notes, why, sample)
+
+
+def _record_blocks(rows: Iterator[Row], header: Row) -> Iterator[list[list[object]]]:
+    for row in rows:
+        yield _data_rows(chain([row], islice(rows, _BLOCK_ROWS - 1)), header)
+
+
+def _count_cells(rows: Sequence[Row], place: int, counted: int | None) -> Counter[object]:
+    """Count the records with each cell of a column. The column `counted` says for how many records a row stands."""
+    if counted is None:
+        # Each NaN of a DataFrame would count as another cell.
+        return Counter(cell if (cell := row[place]) == cell else "" for row in rows)
+    counts = Counter[object]()
+    for row in rows:
+        counts[row[place]] += count_in(row[counted]) or 0
+    return +counts
 
 
 def _data_rows(rows: Iterable[Row], header: Row) -> list[list[object]]:
@@ -749,10 +860,6 @@ def _decimal_mark(columns: Sequence[_ColumnProfile]) -> str | None:
     """Return the decimal mark, point or comma, that most unambiguous cells use; None if there are no such cells."""
     proofs = sum((column.proofs for column in columns), Counter[str]())
     return proofs.most_common(1)[0][0] if proofs else None
-
-
-def _are_consecutive_integers(numbers: Numbers) -> bool:
-    return all(later - earlier == 1 for earlier, later in pairwise(sorted(numbers)))
 
 
 def _decimals(numbers: Numbers) -> int:

@@ -135,9 +135,10 @@ class ColumnReport:
         if isinstance(column, Category) and parser.place is not None and column.name != self.schema.target:
             lacking = len(candidate.parts) - candidate.given - candidate.misfits
             if lacking and candidate.given:
-                self.findings.notes.append(
-                    f"{column.name}: {lacking} records without a value stay, with none of its levels"
+                effect = (
+                    "" if column.flagged else "; a network uses them, but a regression on this column excludes them"
                 )
+                self.findings.notes.append(f"{column.name}: {lacking} records have no value{effect}")
         if not isinstance(column, Number):
             return
         if parser.numbers is not None and parser.numbers.has_flags:

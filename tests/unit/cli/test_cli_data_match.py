@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from types import SimpleNamespace
 
 import pytest
 from click.testing import CliRunner
@@ -20,13 +21,14 @@ SCHEMA = Schema((Number("age", low="0", high="120", unit="years"), YesNo("death"
 class Profile:
     def __init__(self, folder):
         self.folder = folder
-        self.participant = type("Settings", (), {"msp_id": "Org1MSP"})
+        self.participant = type("Settings", (), {"msp_id": "Org1MSP", "private": folder})
 
 
 @pytest.fixture
 def file(tmp_path, monkeypatch):
     """Where an organisation has its table, for a question about age and death."""
-    monkeypatch.setattr(data, "_load_data_spec", lambda _task, _profile: DataSpec(SCHEMA))
+    task = SimpleNamespace(data=DataSpec(SCHEMA).to_text(), model=SimpleNamespace(kind="numpy-mlp"))
+    monkeypatch.setattr(data, "_load_task", lambda _task, _profile: task)
     monkeypatch.setattr(ConnectionProfile, "load", lambda _: Profile(tmp_path))
     return tmp_path / "list.csv"
 

@@ -2,11 +2,16 @@
 
 from datetime import date, timedelta
 
+import numpy as np
+import pandas as pd
 import pytest
 from click.testing import CliRunner
 
+from fabric_fl.analyses.questions.builder import understand
+from fabric_fl.analyses.questions.form import QuestionForm
 from fabric_fl.cli import main
 from fabric_fl.data import ReadingOptions, SchemaError, TableError, examine, read_schema, read_table
+from fabric_fl.data.mapping import cell_counts, infer_schema
 from fabric_fl.data.mapping.infer_schema import count_records, draft_schema, headers_of
 
 ROWS = 60
@@ -234,10 +239,13 @@ def test_draft_proposes_a_repeated_id_column_as_the_group(tmp_path):
     lines = [f"{n % 30},M{n % 7},{20 + n % 30},{'yes' if n % 3 else 'no'}" for n in range(90)]
     (tmp_path / "visits.csv").write_text("\n".join(["Pat.-Nr.,machine id,age,sick", *lines]))
     draft = draft_schema(tmp_path / "visits.csv", "sick")
-    assert (draft.group, draft.left_out) == ("Pat.-Nr.", {"machine id": "it may identify a person"})
+    assert (draft.group, draft.left_out) == ("Pat.-Nr.", {})  # The few machines are a category.
     (tmp_path / "schema.yaml").write_text(draft.to_yaml())
     schema = read_schema(tmp_path / "schema.yaml")
-    assert (schema.group.name, [column.name for column in schema.columns]) == ("Pat.-Nr.", ["age", "sick"])
+    assert (schema.group.name, [column.name for column in schema.columns]) == (
+        "Pat.-Nr.",
+        ["machine id", "age", "sick"],
+    )
     assert len({*read_table(tmp_path / "visits.csv", schema).by_group()}) == 30
     (tmp_path / "patients.csv").write_text("\n".join(["Pat.-Nr.,machine id,age,sick", *lines[:30]]))
     assert draft_schema(tmp_path / "patients.csv", "sick").group == "machine id"
@@ -273,3 +281,70 @@ def test_a_table_without_a_usable_column_gets_the_reason_for_each(tmp_path):
     path.write_text("name,site,sick\n" + "".join(f"Person {n},A,{('yes', 'no')[n % 2]}\n" for n in range(60)))
     with pytest.raises(TableError, match=r"predict 'sick'; 'name': it may identify a person; 'site': it is the same"):
         draft_schema(path, "sick")
+
+
+def drafted(**columns):
+    frame = pd.DataFrame(columns)
+    draft = draft_schema(frame.assign(died=frame.index % 7 == 0), "died")
+    return draft, {column["name"]: column for column in draft.columns}
+
+
+def test_a_long_sorted_table_is_drafted_from_all_rows_although_few_cells_are_kept(monkeypatch):
+    monkeypatch.setattr(infer_schema, "_BLOCK_ROWS", 500)
+    monkeypatch.setattr(cell_counts, "MAX_DISTINCT", 400)
+    rows = range(4000)
+    draft, columns = drafted(
+        line=rows,
+        patient=[f"P{n % 2000}" for n in rows],
+        drug=["old" if n < 3900 else "new" for n in rows],
+        amount=["?" if n == 3000 else f"{n * 1.5}" for n in rows],
+        remark=["none" if n % 3 else f"letter {n}" for n in rows],
+    )
+
+    assert (draft.left_out, draft.group, draft.missing) == ({"line": "it numbers the records"}, "patient", ["?"])
+    assert columns["drug"]["levels"] == ["new", "old"]
+    assert columns["remark"]["levels"] == ["none", {"name": "other", "aliases": ["*"]}]
+    assert draft.around["amount"] == ("0", "10000")
+    assert [*map(float, draft.quarters["amount"])] == pytest.approx([1500, 3000, 4500], abs=700)
+
+    counts = cell_counts.CellCounts(())
+    for start in [*rows[::100]] * 12:
+        counts.add(dict.fromkeys(rows[start : start + 100], 1))
+        assert len(counts.seen) <= 400
+    assert counts.estimated().total() == pytest.approx(48_000, rel=0.3)
+
+
+def test_few_values_are_kept_whatever_the_header_unless_they_are_the_patients():
+    draft, columns = drafted(
+        insurance=["yes", "no"] * 60, admission_type_id=[*range(8)] * 15, patient_id=[1, 2, 3] * 40, name=[*"ABC"] * 40
+    )
+
+    assert [column["kind"] for column in columns.values()] == ["yes-no", "category", "yes-no"]
+    assert (draft.group, [*draft.left_out]) == ("patient_id", ["name"])
+
+
+def test_codes_with_leading_zeros_are_a_category_that_flags_missing_values():
+    _, columns = drafted(diagnosis=["038.11", "250.01", "428.22", ""] * 30, visits=["05", *map(str, [*range(17)] * 7)])
+
+    assert (columns["diagnosis"]["levels"], columns["diagnosis"]["if_missing"]) == (
+        ["038.11", "250.01", "428.22"],
+        "flag",
+    )
+    assert columns["visits"]["kind"] == "number"
+
+
+@pytest.mark.parametrize(("noise", "is_warned"), [(0.01, True), (0.5, False)])
+def test_many_collinear_columns_get_a_warning_with_another_kind(noise, is_warned):
+    draw = np.random.default_rng(0)
+    spectra = draw.normal(size=50) + noise * draw.normal(size=(20, 50))
+    draft, _ = drafted(**{f"x{index}": column for index, column in enumerate(spectra)})
+
+    assert any("model: {kind: logistic, columns: [x0, x2, " in note for note in draft.notes) == is_warned
+
+
+def test_a_question_offers_a_few_names_but_does_not_use_them_unasked(tmp_path):
+    rows = (f"{20 + n % 50},{'ABC'[n % 3]},{int(n % 4 == 0)}\n" for n in range(120))
+    (tmp_path / "t.csv").write_text("age,surgeon name,died\n" + "".join(rows))
+    columns = understand(tmp_path / "t.csv", QuestionForm("along", "died")).columns
+
+    assert [column.label for column in columns if not column.is_used] == ["surgeon name"]

@@ -26,3 +26,11 @@ def test_without_memfd_create_the_temporary_file_is_deleted(tmp_path, monkeypatc
 
     assert drafted_columns(TABLE, "") == {"headers": ["age", "died"]}
     assert list(tmp_path.iterdir()) == []
+
+
+def test_a_draft_from_the_top_of_a_long_table_says_so(monkeypatch):
+    table = b"age,died\n" + b"61,yes\n47,no\n" * 20
+    assert drafted_columns(table, "died")["notes"] == []
+
+    monkeypatch.setattr("fabric_fl.workspace.columns.MAX_BYTES", len(table))
+    assert "has read only the first" in drafted_columns(table, "died")["notes"][0]

@@ -10,6 +10,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fl_device.errors import DeviceError
+from fl_device.npz import read_arrays
 from fl_device.table import Table
 
 logger = logging.getLogger(__name__)
@@ -98,11 +99,7 @@ class OwnData:
 
 def _load_arrays(path: Path) -> Examples:
     """Load features `x` and labels `y` from an .npz file, and check that they are finite numeric arrays."""
-    try:
-        with np.load(path, allow_pickle=False) as file:  # Unpickling could run code.
-            x, y = file["x"], file["y"]
-    except (OSError, ValueError, KeyError, EOFError) as error:
-        raise DeviceError("FL-DATA-FILE", f"{path} has no arrays x and y: {error}") from error
+    x, y = read_arrays(path, lambda message: DeviceError("FL-DATA-FILE", message))
     for name, values in (("x", x), ("y", y)):
         if values.ndim == 0 or values.dtype.kind not in "fiub":
             raise DeviceError("FL-DATA-TYPE", f"{name} holds {values.dtype} values, not an array of numbers")

@@ -17,7 +17,8 @@ Array = npt.NDArray[Any]
 
 _ALIGNMENT = 64  # Bytes to which NumPy pads a header.
 _MAX_ROWS = 10**18  # A header leaves room for this number of rows.
-_OPTIONS: Any = {"allow_pickle": False, "max_header_size": 1 << 24}  # A table's header lists all its columns.
+_open_memmap: Callable[..., Any] = np.lib.format.open_memmap  # It is untyped in older versions, and never unpickles.
+_MAX_HEADER = 1 << 24  # A table's header lists all its columns.
 _MAX_SPAN_FACTOR = 4  # If the requested rows span at most this many times their number, the whole span is read at once.
 _PACK_AGAIN = (
     "Write the file again, or pack the table again: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
@@ -43,11 +44,11 @@ class ArrayFile:
 
     def __init__(self, path: Path) -> None:
         try:
-            mapped = np.load(path, mmap_mode="r", **_OPTIONS)
+            mapped = _open_memmap(path, mode="r", max_header_size=_MAX_HEADER)
             self._state = _file_identity(path)
         except OSError as error:
             raise TableError(f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from error
-        except (ValueError, EOFError) as error:
+        except Exception as error:  # NumPy raises errors of many kinds on a damaged header.
             if "mmap length" in str(error):
                 raise TableError(f"{path} was cut short", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN) from error
             raise TableError(
@@ -55,7 +56,7 @@ class ArrayFile:
                 code="FL-DATA-FILE",
                 remedy="Write it with numpy.save, or numpy.lib.format.open_memmap.",
             ) from error
-        if not isinstance(mapped, np.memmap) or not mapped.ndim:
+        if not mapped.ndim:
             raise TableError(f"{path} holds no rows", code="FL-DATA-SHAPE", remedy=_PACK_AGAIN)
         if not mapped.flags.c_contiguous:
             raise TableError(

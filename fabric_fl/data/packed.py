@@ -53,8 +53,8 @@ def open_arrays(folder: Path) -> Arrays:
         raise TableError(
             f"{folder} is a folder without {X} and {Y}",
             code="FL-DATA-FILE",
-            remedy="Name a table, or pack one: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
-            "`fabric-fl docs data` shows its files.",
+            remedy=f"For images, save their pixels as {X} and their labels as {Y}, as `fabric-fl docs data` shows. "
+            "For a table, name its file.",
         )
     x, y = ArrayFile(folder / X), ArrayFile(folder / Y)
     weights = ArrayFile(folder / WEIGHTS) if (folder / WEIGHTS).exists() else None

@@ -217,6 +217,17 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
     return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
 
 
+def find_header(data: Any, schema: Schema, options: ReadingOptions) -> tuple[Layout, int]:
+    """Return how a file is split into cells (its `Layout`), and the index of its header row.
+
+    Raises:
+        TableError: The data is not a table, is too large, or is ambiguous.
+    """
+    return _find_best_header(
+        layouts_of(data, options, schema), HeaderFinder(schema, options), len(schema.file_columns)
+    )[:2]
+
+
 def numbered_rows(
     data: Any, schema: Schema, options: ReadingOptions | None = None
 ) -> tuple[Layout, Row, Iterator[tuple[int, Row]]]:
@@ -225,10 +236,7 @@ def numbered_rows(
     Raises:
         TableError: The data is not a table, is too large, or is ambiguous.
     """
-    chosen = options or ReadingOptions()
-    layout, number, *_ = _find_best_header(
-        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns)
-    )
+    layout, number = find_header(data, schema, options or ReadingOptions())
     width = len(layout.head[number])
     rows = enumerate(islice(layout.rows(), number + 1, None), layout.first + number + 1)
     fitted = ((place, [*map(without_currency, row[:width]), *[""] * (width - len(row))]) for place, row in rows)
@@ -413,7 +421,7 @@ class _RowReader:
         self._meaning = None if schema.is_for_prediction else RowGrain(self._header_row, header, schema, options)
         self._formats = FormatChoice(self._parsers, options)
         self._numbers = new_buffer(folder)
-        self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else ()))
+        self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else layout.damage))
         positions = {position for place in header.places.values() for position in place.positions.values()}
         rest, start = chain(first, rows), layout.first + number + len(self._above)
         self._splitter = RowSplitter(
@@ -437,7 +445,8 @@ class _RowReader:
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
         if not len(places):
             findings.problems.append(Problem("there are no records below the header"))
-        table = Table(self._schema, values, places, groups=groups)
+        decimal = possible[DECIMAL][0] if len(possible[DECIMAL]) == 1 else None
+        table = Table(self._schema, values, places, groups=groups, decimal=decimal)
         if self._meaning is not None and not findings.problems:
             table = self._meaning.settle(table, findings)
         if not findings.problems and (warning := constant_outcome_question(table)):

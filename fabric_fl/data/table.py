@@ -35,6 +35,7 @@ class Table:
             the organisation; the method `by_group` replaces them by consecutive numbers.
         questions: Questions that the owner has not answered yet. Each is also among the doubts.
         has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
+        decimal: The decimal mark with which the numbers were read; None if either would do.
     """
 
     schema: Schema
@@ -45,6 +46,7 @@ class Table:
     groups: Integers | None = field(default=None, repr=False)
     questions: tuple[Question, ...] = ()
     has_periods: bool = False
+    decimal: str | None = field(default=None, compare=False)
 
     def __len__(self) -> int:
         return len(self.rows)

@@ -18,6 +18,7 @@ from fabric_fl.learning.registry import POLICY_TRAINER, kind_of, make_trainer, r
 from fabric_fl.learning.trainer import Trainer
 from fabric_fl.plugins import import_object
 from fl_chaincode.records import Task
+from fl_device.npz import read_arrays
 
 if TYPE_CHECKING:
     from fabric_fl.learning.own_code.site import Site
@@ -78,18 +79,16 @@ def load_npz(data: Any, *, held_out: bool = False) -> Any:
 
 def _read_features_and_labels(path: Path, *, held_out: bool) -> tuple[np.ndarray[Any, Any], np.ndarray[Any, Any]]:
     """Read `x` and `y` from an .npz file; with `held_out`, `x_holdout` and `y_holdout` if it has them."""
-    try:
-        # without pickle: a data set is data, never code
-        with np.load(path, allow_pickle=False) as arrays:
-            if held_out and {"x_holdout", "y_holdout"} <= set(arrays):  # beside what is trained on
-                return arrays["x_holdout"], arrays["y_holdout"]
-            if {"state", "action"} <= set(arrays):
-                raise DataError(
-                    f"{path} is a log of decisions", code="FL-DATA-TYPE", remedy=f"Name it with `--log {path}`."
-                )
-            return arrays["x"], arrays["y"]
-    except (OSError, ValueError, KeyError, EOFError, TypeError) as error:
-        raise DataError(f"{path} has no arrays x and y: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
+
+    def choose(names: Sequence[str]) -> Sequence[str]:
+        if held_out and {"x_holdout", "y_holdout"} <= set(names):  # beside what is trained on
+            return "x_holdout", "y_holdout"
+        return () if {"state", "action"} <= set(names) else ("x", "y")
+
+    arrays = read_arrays(path, lambda message: DataError(message, code="FL-DATA-FILE", remedy=_REMEDY), choose)
+    if not arrays:
+        raise DataError(f"{path} is a log of decisions", code="FL-DATA-TYPE", remedy=f"Name it with `--log {path}`.")
+    return arrays[0], arrays[1]
 
 
 def _require_known_options(trainers: Sequence[Callable[..., Trainer]], options: Mapping[str, Any]) -> None:

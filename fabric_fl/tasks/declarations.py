@@ -8,8 +8,6 @@ import os
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.packed import open_arrays
 from fabric_fl.learning import DataError
@@ -17,6 +15,7 @@ from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.privacy.keys import declaring_key
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Declaration
+from fl_device.npz import read_arrays
 
 _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
 _CHUNK_BYTES = 1 << 20  # bytes that are read at once
@@ -152,12 +151,7 @@ def count_examples(data: Path, reading: ReadingOptions | None) -> int:
         return len(open_arrays(data).x)
     if not holds_arrays(data):
         return count_records(data, reading)
-    try:
-        # without pickle: a data set is data, never code
-        with np.load(data, allow_pickle=False) as arrays:
-            count, labels = len(arrays["x"]), len(arrays["y"])
-    except (OSError, ValueError, KeyError, EOFError, TypeError) as error:
-        raise _data_file_error(f"{data} has no arrays x and y: {error}") from error
+    count, labels = (len(array) if array.ndim else 0 for array in read_arrays(data, _data_file_error))
     if count != labels or not count:
         raise _data_file_error(f"{data} has {count} rows in x and {labels} in y")
     return count

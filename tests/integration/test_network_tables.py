@@ -283,7 +283,7 @@ def test_a_table_of_new_patients_gets_predictions_beside_it(folder, ended):
 
     call(folder, 2, "models", "predict", "sugar", "--data", "new.csv", "--out", "predictions.xlsx")
     cells = python_calamine.load_workbook(folder / "predictions.xlsx").get_sheet_by_index(0).to_python()
-    assert cells[1][:5] == ["=A.", "50", "w", "19,5", float(first[4].replace(",", "."))]
+    assert cells[1][:5] == ["=A.", 50, "w", 19.5, float(first[4].replace(",", "."))]
 
 
 def test_the_pages_program_runs_and_predicts(folder, ended):

@@ -142,7 +142,7 @@ def test_a_data_file_without_arrays_is_named(folder, ended):
     )
 
     assert result.returncode == 1
-    assert result.stderr.startswith("error FL-DATA-FILE: broken.npz has no arrays x and y: ")
+    assert result.stderr.startswith("error FL-DATA-FILE: broken.npz is not an .npz file")
 
 
 @pytest.mark.parametrize("command", ["balances", "task list", "task show xor", "round list xor", "scores xor"])

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from io import StringIO
-from itertools import chain, islice
+from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
@@ -65,7 +65,8 @@ def text_layouts(
         )
     chosen = _detect_encoding(path, known) if encoding is None else _explicit_encoding(encoding)
     note = encoding_warning(chosen.guess)
-    notes = () if note is None else (note,)
+    damage = _zero_bytes_warnings(_Text(path, chosen, ",", by_line))
+    notes = damage if note is None else (note, *damage)
     layouts: list[Layout] = []
     errors: list[TableError] = []
     for name, separator in _SEPARATORS.items():
@@ -83,11 +84,34 @@ def text_layouts(
                 head, rows = [["", *head[0]], *head[1:]], partial(_with_row_name_header, rows)
             exact = separator == BLANKS
             layouts.append(
-                Layout(f"a text with {name}", head, rows, exact=exact, notes=notes, text=None if exact else text)
+                Layout(
+                    f"a text with {name}",
+                    head,
+                    rows,
+                    exact=exact,
+                    notes=notes,
+                    text=None if exact else text,
+                    damage=damage,
+                )
             )
     if errors and not layouts:
         raise errors[0]
     return _drop_false_space_layout(layouts)
+
+
+def _zero_bytes_warnings(text: _Text) -> tuple[str, ...]:
+    """Return a warning with the number and place of a file's zero bytes, if it has any. The reader skips them."""
+    with text.opened() as file:
+        count = sum(block.count("\0") for block in iter(partial(file.read, _BLOCK), "") if "\0" in block)
+        if not count:
+            return ()
+        file.seek(0)
+        before = takewhile(lambda part: "\0" not in part, iter(partial(file.readline, MAX_LINE), ""))
+        line = 1 + sum(part.endswith(("\n", "\r")) for part in before)
+    return (
+        f"the file has zero bytes in place of text ({count:,}, the first in line {line:,}), as after an interrupted "
+        "copy. Records may be lost: copy or export it again",
+    )
 
 
 def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:

@@ -9,13 +9,17 @@ import csv
 import io
 import math
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
+from functools import cache
 from numbers import Real
 from pathlib import Path
 from typing import IO, Any
 
+from fabric_fl.data.formats.number_formats import Formatted
+from fabric_fl.data.parsing.numbers import is_number
+from fabric_fl.data.words import folded
 from fabric_fl.errors import FabricFLError
 
 XLSX = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet"
@@ -26,20 +30,24 @@ _IN_FORMULA = re.compile(rf'IF\(({_COLUMN_REFERENCE})="",([^,]+),\1\)|{_COLUMN_R
 
 _FORMULA = ("=", "+", "-", "@", "\t", "\r", "\n")
 """Characters that make a spreadsheet take a cell for a formula."""
-_NUMBER = re.compile(r"[-+]?[0-9]+([.,][0-9]+)?(e[-+][0-9]+)?")
+_SIGNED = re.compile(r"[-+][^A-Za-z]*[0-9]")  # With letters first, as in -EUR1, an amount would refer to a cell.
 
 
 def as_text(value: object) -> object:
     """Escape a cell against formula injection: put an apostrophe before text that a spreadsheet would evaluate."""
-    if not isinstance(value, str) or _NUMBER.fullmatch(value):
+    if not isinstance(value, str) or not value.lstrip(" ").startswith(_FORMULA):
         return value
-    return f"'{value}" if value.lstrip(" ").startswith(_FORMULA) else value
+    is_value = value == "-" or (_SIGNED.match(value) and is_number(folded(value.removesuffix("%"))))
+    return value if is_value else f"'{value}"
 
 
 def csv_line(*cells: object, separator: str = ",") -> str:
     """Format cells as one line of a CSV file, escaped against formula injection."""
     written = io.StringIO()
-    csv.writer(written, delimiter=separator).writerow([as_text(cell) for cell in cells])
+    # Between blanks, an empty cell would vanish without quotation marks.
+    csv.writer(
+        written, delimiter=separator, quoting=csv.QUOTE_ALL if separator == " " and "" in cells else csv.QUOTE_MINIMAL
+    ).writerow([as_text(cell) for cell in cells])
     return written.getvalue()
 
 
@@ -74,7 +82,7 @@ def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterabl
     import xlsxwriter
 
     with xlsxwriter.Workbook(file, {"in_memory": True, "remove_timezone": True}) as book:
-        formats = {kind: book.add_format({"num_format": code}) for kind, code in _FORMATS.items()}
+        formats = cache(lambda code: book.add_format({"num_format": code}) if code else None)
         for number, (name, rows) in enumerate(sheets.items(), 1):
             sheet = book.add_worksheet(name if len(name) <= _LONGEST_NAME else f"{name[: _LONGEST_NAME - 4]}~{number}")
             for index, row in enumerate(rows):
@@ -86,12 +94,13 @@ def write_workbook(file: Path | IO[bytes], sheets: Mapping[str, Iterable[Iterabl
             sheet.autofit()
 
 
-def _write_cell(sheet: Any, place: tuple[int, int], cell: object, formats: Mapping[Any, Any]) -> None:
+def _write_cell(sheet: Any, place: tuple[int, int], cell: object, formats: Callable[[str], Any]) -> None:
+    cell, code = cell if isinstance(cell, Formatted) else (cell, "")
     if isinstance(cell, bool):
         sheet.write_boolean(*place, cell)
-    elif type(cell) in formats:
-        sheet.write_datetime(*place, cell, formats[type(cell)])
+    elif type(cell) in _FORMATS:
+        sheet.write_datetime(*place, cell, formats(code or _FORMATS[type(cell)]))
     elif isinstance(cell, Real | Decimal) and math.isfinite(cell):
-        sheet.write_number(*place, float(cell))
-    elif cell is not None and (text := str(cell)) not in ("", "nan"):
+        sheet.write_number(*place, float(cell), formats(code))
+    elif cell is not None and (text := str(cell)) and (isinstance(cell, str) or text != "nan"):
         sheet.write_string(*place, text)

@@ -71,11 +71,22 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
             for row in islice(sheet.rows(), number + 1, None):
                 yield ["" if position is None else row[position] for position in positions] if row else row
 
+    offsets: list[int] = []
+
+    def formats() -> dict[tuple[int, int], str]:
+        return {
+            (offset + row, positions.index(position)): code
+            for sheet, positions, offset in zip(sheets, places, offsets, strict=True)
+            for (row, position), code in sheet.formats().items()
+            if position in positions
+        }
+
     start, starts, notes = 0, [], []
     marked: dict[str, list[int]] = defaultdict(list)
     merged: dict[int, list[range]] = defaultdict(list)
     uncalculated, hidden_columns = set[int](), set[int]()
     for sheet, positions in zip(sheets, places, strict=True):
+        offsets.append(start)
         starts.append(f"{sheet.sheet} from row {start + 1}")
         for key, numbers in sheet.marked_rows.items():
             marked[key] += [start + row for row in numbers]
@@ -100,6 +111,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
         marked_rows=marked,
         hidden_columns=frozenset(hidden_columns),
         merged=merged,
+        formats=formats,
     )
 
 

@@ -15,6 +15,8 @@ _PANDAS_TEXT = "With Python: pandas.{{read}}({{name!r}}, encoding='{encoding}').
 _STATA = re.compile(rb"<stata_dta>|[\x69-\x73][\x01\x02]\x01\x00")
 _IN_SAS = "In SAS: proc export data=NAME outfile='table.csv' dbms=csv; run; "
 _SAS = bytes.fromhex("000000000000000000000000c2ea8160b31411cfbd92080009c7318c181f1011")
+_SPSS_PORTABLE = re.compile(rb"(?s)(?:.{40})?ASCII SPSS PORT FILE|.{456,470}SPSSPORT")
+"""Such a file begins with its name in five character sets, and a table of 256 characters."""
 _ARFF = re.compile(rb"(?:\xef\xbb\xbf)?(?:\s*%[^\n\r]*[\n\r]+)*\s*@relation\s", re.IGNORECASE)
 _HTML = re.compile(rb"\s*(?:<\?xml[^>]*>\s*)?(?:<!doctype html|<html|<table|<head|<meta)", re.IGNORECASE)
 _JSON_LINES = re.compile(rb"(?:\xef\xbb\xbf)?\s*\{ *\"(?:[^\r\n]*\} *[\r\n]\s*\{|[^\r\n{]*\}\s*\Z)")
@@ -22,7 +24,7 @@ _SHEET_XML = re.compile(rb"urn:schemas-microsoft-com:office:spreadsheet")
 _KINDS = (
     (_STATA, "a Stata file", "In Stata: export delimited using table.csv. " + _PANDAS, "read_stata"),
     (re.compile(rb"\$FL[23]"), "an SPSS file", "In SPSS: File, Save as, CSV. " + _PANDAS, "read_spss"),
-    (re.compile(rb"ASCII SPSS PORT FILE"), "an SPSS file", "In SPSS: File, Save as, CSV.", ""),
+    (_SPSS_PORTABLE, "an SPSS file", "In SPSS: File, Save as, CSV.", ""),
     (re.compile(re.escape(_SAS)), "a SAS file", _IN_SAS + _PANDAS_TEXT.format(encoding="infer"), "read_sas"),
     (
         re.compile(rb"HEADER RECORD\*{7}LIB"),

@@ -99,6 +99,8 @@ class Layout:
         hidden_columns: Indices of the columns that a spreadsheet hides.
         merged: By column index, the numbers of the rows whose cell continues a merged cell above it.
         text: The file, if it is a text with one separator between cells.
+        damage: The `notes` that warn of lost records.
+        formats: A function that reads a workbook's number formats, by row number and column index.
     """
 
     name: str
@@ -114,6 +116,8 @@ class Layout:
     hidden_columns: frozenset[int] = frozenset()
     merged: Mapping[int, Sequence[range]] = field(default_factory=dict, repr=False)
     text: Text | None = None
+    damage: tuple[str, ...] = ()
+    formats: Callable[[], Mapping[tuple[int, int], str]] = field(default=dict, repr=False)
 
     @property
     def has_commas(self) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import zipfile
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from functools import partial
 from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -71,7 +72,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
             code="FL-DATA-FILE",
             remedy="Open it in a spreadsheet and save it as .xlsx.",
         ) from error
-    return [_Sheet(sheet, styles.get(name, Appearance()), excluded).layout(name) for name, sheet in chosen]
+    return [_Sheet(sheet, styles.get(name, Appearance()), excluded).layout(path, name) for name, sheet in chosen]
 
 
 class _Sheet:
@@ -95,7 +96,7 @@ class _Sheet:
             if first <= rows.start < rows.stop - 1 and 0 <= column - self._left < sheet.width:
                 self._merged[column - self._left].append(range(rows.start + 1, min(rows.stop, end)))
 
-    def layout(self, name: str) -> Layout:
+    def layout(self, path: Path, name: str) -> Layout:
         """Return the sheet as a `Layout`, whose row numbers count from 1, while this class's indices count from 0."""
         return Layout(
             f"the sheet {name}",
@@ -103,6 +104,7 @@ class _Sheet:
             self._displayed_rows,
             uncalculated=frozenset(column - self._left for column in self._seen.uncalculated),
             sheet=name,
+            formats=partial(self._number_formats, path, name),
             marked_rows={
                 key: [row + 1 for row in rows]
                 for key, rows in self._marked.items()
@@ -114,6 +116,16 @@ class _Sheet:
                 for position, merged in self._merged.items()
             },
         )
+
+    def _number_formats(self, path: Path, name: str) -> dict[tuple[int, int], str]:
+        """Read the sheet's number formats, by row number and column index. Only writing its cells again needs them."""
+        codes = appearances(path, MAX_CELLS, keeps_codes=True).get(name, Appearance()).units
+        formats = {(row + 1, column - self._left): code for (column, code), rows in codes.items() for row in rows}
+        for position, merged in self._merged.items():
+            for continued in merged:
+                if first := formats.get((continued.start, position)):
+                    formats |= {(row + 1, position): first for row in continued}
+        return formats
 
     def _struck_out_rows(self) -> Iterator[int]:
         for index, row in enumerate(self._raw_rows()) if self._seen.struck else ():

@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import IO
 from xml.parsers import expat
 
+from fabric_fl.data.formats.number_formats import formatted_number
 from fabric_fl.data.parsing.currencies import is_currency, split_currency
 from fabric_fl.data.parsing.units import is_common_unit
 
@@ -27,7 +28,23 @@ MAX_XML = 1 << 30  # bytes of a sheet when unpacked
 _CHUNK = 1 << 20
 _MAX_COLUMNS = 16_384
 _TRUE = ("1", "true")
-_PERCENT_FORMATS = {"9": "0%", "10": "0.00%"}  # built into every workbook
+_BUILT_IN_FORMATS = {
+    "1": "0",
+    "2": "0.00",
+    "3": "#,##0",
+    "4": "#,##0.00",
+    "9": "0%",
+    "10": "0.00%",
+    "11": "0.00E+00",
+    "15": "d-mmm-yy",
+    "16": "d-mmm",
+    "17": "mmm-yy",
+    "18": "h:mm AM/PM",
+    "20": "h:mm",
+    **dict.fromkeys(("37", "38", "41"), "#,##0_);(#,##0)"),
+    **dict.fromkeys(("39", "40", "43"), "#,##0.00_);(#,##0.00)"),
+}
+"""Formats that a workbook names only by number. Those of short dates and currencies depend on the reader's country."""
 
 _FORMULA = re.compile(
     rb"<(?:[a-z]+:)?c (?![^>]*\bt=[\"']str)[^>]{0,400}?\br=[\"']([A-Z]{1,3})[0-9]{1,7}[\"'][^>]{0,400}>\s*"
@@ -57,6 +74,7 @@ _CELLS = _NUMBERS | {0xFD, 0x204, 0x205}  # also LabelSst, Label and BoolErr
 _RECORD, _TAB = struct.Struct("<HH"), struct.Struct("<IBB")
 
 Attributes = Mapping[str, str]
+UnitOf = Callable[[str], str | None]
 
 
 class TooLargeError(Exception):
@@ -88,15 +106,18 @@ class Appearance:
     uncalculated: set[int] = field(default_factory=set)
 
 
-def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
+def appearances(path: Path, most_cells: int, *, keeps_codes: bool = False) -> dict[str, Appearance]:
     """Return the size and formatting of each sheet of an .xlsx, .ods or .xls file, by sheet name.
+
+    With `keeps_codes`, `Appearance.units` has each number format's whole code in place of its unit.
 
     Raises:
         TooLargeError: A sheet has more than `most_cells` cells, according to its own description.
         ValueError: The file is damaged. Errors of zipfile and expat mean the same.
     """
+    unit_of: UnitOf = _special_code if keeps_codes else unit_of_format
     if not zipfile.is_zipfile(path):
-        return _xls_appearances(path)  # An .xls sheet has at most 65,536 rows of 256 cells.
+        return _xls_appearances(path, unit_of)  # An .xls sheet has at most 65,536 rows of 256 cells.
     with zipfile.ZipFile(path) as archive:
         parts = {part.filename.lower(): part for part in archive.infolist()}
         if any(part.file_size > MAX_XML for name, part in parts.items() if name.endswith((".xml", ".bin"))):
@@ -104,14 +125,18 @@ def appearances(path: Path, most_cells: int) -> dict[str, Appearance]:
         if "xl/workbook.bin" in parts:
             raise ValueError("a binary workbook")
         if "content.xml" in parts:
-            document = _OdsDocument(most_cells)
+            document = (_OdsFormats if keeps_codes else _OdsDocument)(most_cells)
             with archive.open(parts["content.xml"]) as file:
                 _parse_xml(file, document.start, document.end, document.text)
             return document.sheets
-        sheets = _xlsx_appearances(archive, parts)
+        sheets = _xlsx_appearances(archive, parts, unit_of)
     if any(sheet.height * sheet.width > most_cells for sheet in sheets.values()):
         raise TooLargeError
     return sheets
+
+
+def _special_code(code: str) -> str | None:
+    return None if code.lower() in ("", "general", "m/d/yy", "m/d/yy h:mm") else code  # The last two vary by country.
 
 
 @lru_cache(1024)
@@ -153,7 +178,9 @@ def _parse_xml(
     parser.ParseFile(file)
 
 
-def _xlsx_appearances(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo]) -> dict[str, Appearance]:
+def _xlsx_appearances(
+    archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipInfo], unit_of: UnitOf
+) -> dict[str, Appearance]:
     """Return the size and formatting of each sheet of an .xlsx archive, by sheet name."""
 
     def elements(name: str) -> list[tuple[str, Attributes]]:
@@ -165,7 +192,7 @@ def _xlsx_appearances(archive: zipfile.ZipFile, parts: Mapping[str, zipfile.ZipI
         return tags
 
     book, styles = elements("xl/workbook.xml"), elements("xl/styles.xml")
-    units, struck = _units_of_styles(styles), _struck_styles(styles)
+    units, struck = _units_of_styles(styles, unit_of), _struck_styles(styles)
     targets = {each.get("Id"): each.get("Target", "") for _, each in elements("xl/_rels/workbook.xml.rels")}
     # Some programs store 0 as each formula's result, and ask the spreadsheet to recalculate on opening.
     zeros = any(attributes.get("fullCalcOnLoad") in _TRUE for _, attributes in book)
@@ -183,15 +210,15 @@ def _local_name(name: str) -> str:
     return name.rpartition(":")[2]
 
 
-def _units_of_styles(elements: list[tuple[str, Attributes]]) -> dict[str, str]:
-    formats, styles, section = dict(_PERCENT_FORMATS), [], ""
+def _units_of_styles(elements: list[tuple[str, Attributes]], unit_of: UnitOf) -> dict[str, str]:
+    formats, styles, section = dict(_BUILT_IN_FORMATS), [], ""
     for tag, attributes in elements:
         section = tag if tag in ("numFmts", "cellStyleXfs", "cellXfs", "dxfs") else section
         if (section, tag) == ("numFmts", "numFmt"):
             formats[attributes.get("numFmtId", "")] = attributes.get("formatCode", "")
         elif (section, tag) == ("cellXfs", "xf"):
             styles.append(attributes.get("numFmtId", ""))
-    return {str(style): unit for style, code in enumerate(styles) if (unit := unit_of_format(formats.get(code, "")))}
+    return {str(style): unit for style, code in enumerate(styles) if (unit := unit_of(formats.get(code, "")))}
 
 
 def _struck_styles(elements: list[tuple[str, Attributes]]) -> set[str]:
@@ -382,12 +409,39 @@ class _OdsDocument:
                 sheet.struck[row] = [column for some in self._struck for column in some]
 
 
+class _OdsFormats(_OdsDocument):
+    """XML handlers that collect number formats in place of units, each derived from the text that its cell shows."""
+
+    _value: str | None = None
+    _shown = ""
+
+    def _start_cell(self, attributes: Attributes) -> None:
+        count = len(self._units)
+        super()._start_cell(attributes)
+        del self._units[count:]
+        self._value, self._shown = attributes.get("office:value"), ""
+
+    def text(self, shown: str) -> None:
+        """Handle a part of a cell's displayed text."""
+        self._shown += shown
+
+    def end(self, name: str) -> None:
+        """Handle an XML end tag: after a number, record its format, under the decimal mark that is nearer its value."""
+        if name == "office:annotation":
+            self._shown = ""
+        elif name == "table:table-cell" and self._value is not None:
+            value = float(self._value)
+            if readings := [each for mark in ".," if (each := formatted_number(self._shown.strip(), mark))]:
+                self._units.append((self._columns, min(readings, key=lambda each: abs(each.value - value)).code))
+        super().end(name)
+
+
 def _repeated_range(start: int, count: str) -> range:
     """Return the indices of the rows or columns that an .ods element covers if it is repeated `count` times."""
     return range(start, start + max(1, int(count)))
 
 
-def _xls_appearances(path: Path) -> dict[str, Appearance]:
+def _xls_appearances(path: Path, unit_of: UnitOf) -> dict[str, Appearance]:
     """Return the size and formatting of each sheet of an .xls file, by sheet name.
 
     xlrd reads only the formats. The sheets' BIFF records are scanned directly, because xlrd would read all values
@@ -400,7 +454,7 @@ def _xls_appearances(path: Path) -> dict[str, Appearance]:
         book = xlrd.open_workbook(file_contents=content, formatting_info=True, on_demand=True, logfile=log)
         document = xlrd.compdoc.CompDoc(content, logfile=log)
         stream = document.get_named_stream("Workbook") or document.get_named_stream("Book")
-        formats = {key: unit_of_format(each.format_str or "") for key, each in book.format_map.items()}
+        formats = {key: unit_of(each.format_str or "") for key, each in book.format_map.items()}
         units = {index: unit for index, style in enumerate(book.xf_list) if (unit := formats.get(style.format_key))}
         fonts = {index for index, font in enumerate(book.font_list) if font.struck_out}
         struck = {index for index, style in enumerate(book.xf_list) if style.font_index in fonts}

@@ -10,6 +10,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
+from fl_device.npz import read_arrays
 
 _REMEDY = "Write the file with numpy.savez(file, state=…, action=…, reward=…, next_state=…), perhaps with end=…"
 
@@ -59,11 +60,11 @@ class Log(NamedTuple):
 
 def _load_npz(path: Path) -> list[Array]:
     """Load logged transitions from an .npz file, as arrays of state, action, reward, next state and any end flags."""
-    try:
-        with np.load(path, allow_pickle=False) as arrays:  # Unpickling could run code from the file.
-            return [arrays[name] for name in Log._fields if name != "end" or name in arrays]
-    except (OSError, ValueError, KeyError, EOFError, TypeError, AttributeError) as error:
-        raise DataError(f"{path} is not a log: {error}", code="FL-DATA-FILE", remedy=_REMEDY) from error
+    return read_arrays(
+        path,
+        lambda message: DataError(message, code="FL-DATA-FILE", remedy=_REMEDY),
+        lambda names: [name for name in Log._fields if name != "end" or name in names],
+    )
 
 
 def _validate_log_arrays(arrays: dict[str, Array]) -> dict[str, Array]:

@@ -3,9 +3,11 @@
 from datetime import date
 from decimal import Decimal
 
+import pytest
 import python_calamine as calamine
 
 from fabric_fl.data.formats.export import csv_with_decimal_commas, formula_with_decimal_commas, write_workbook
+from fabric_fl.data.formats.number_formats import shown_text
 
 
 def test_a_workbook_has_numbers_as_numbers_and_users_text_as_text(tmp_path):
@@ -26,3 +28,20 @@ def test_a_formula_with_decimal_commas_keeps_names_and_has_no_list_of_arguments(
     assert formula_with_decimal_commas(formula) == (
         '=EXP(0,5*[@[a.b]]-1,5*([@[x]]="v1.2")+2*(([@[c\']]]="")*-3,5+N([@[c\']]])))'
     )
+
+
+@pytest.mark.parametrize(
+    ("number", "code", "shown"),
+    [
+        (123456789013.0, "General", "123456789013"),
+        (12345678.0, "000-00-0000", "012-34-5678"),
+        (-1234.5, '_("$"* #,##0.00_);_("$"* \\(#,##0.00\\);_("$"* "-"??_);_(@_)', "$(1,234.50)"),
+        (1234.5, "#,##0.00\\ [$€-407]", "1,234.50 €"),
+        (-5.0, "0;[Red]0", "-5"),
+        (0.12345, "0.0%", "12.345%"),
+        (1500.0, '0.0,"K"', "1500"),
+        (0.0, "0%", "0%"),
+    ],
+)
+def test_a_number_is_shown_in_its_format_without_losing_digits_or_its_sign(number, code, shown):
+    assert shown_text(number, code) == shown

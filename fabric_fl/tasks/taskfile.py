@@ -259,9 +259,8 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
         given["config"] = _read_config(fields["config"])
     _convert_exponents_to_integers(given, fields, Task)
     for name, part in Task.NESTED.items():
-        if (
-            name not in ("model", "privacy") and name in given and fields[name].is_mapping
-        ):  # files have other fields there
+        # Files have other fields under `model` and `privacy` than the ledger.
+        if name not in ("model", "privacy") and name in given and fields[name].is_mapping:
             inner = fields[name].mapping((), (*part.__annotations__, *(["steps"] if name == "training" else [])))
             _convert_exponents_to_integers(given[name], inner, part)
     if not isinstance(given.get("training", {}), dict):

@@ -16,7 +16,8 @@ from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of, inline
 MAX_BYTES = 900_000
 """The number of bytes of a file that the page's script sends. A longer text file is truncated."""
 _ONLY_THE_TOP = (
-    f"This form has read only the first {MAX_BYTES // 1000} kB. If the table is sorted, see `fabric-fl docs data`."
+    f"This form has read only the first {MAX_BYTES // 1000} kB. `fabric-fl task draft --help` shows how to "
+    "draft from all rows, which a sorted table needs."
 )
 
 

@@ -1,7 +1,7 @@
 """Benchmark the export of a small task from a channel of 300,000 blocks, and its verification.
 
 Another application fills the channel, with one small transaction in each block, which writes a new key. Its client,
-its endorser and the orderer sign as usual, and the verification checks all that. Only the gateway is bypassed: the
+its endorser and the orderer sign as usual, and the verification checks the orderer. Only the gateway is bypassed: the
 blocks are committed to the ledger of the stopped devnet, which is several times quicker.
 
 `python -m bench "old export"` records the results, and needs 4 GB of disk. `python -m bench.old_export BLOCKS` tries

@@ -1,17 +1,16 @@
 """Re-validate a channel's blocks: hashes, signatures, endorsement policies, read conflicts and the contract's rules.
 
-The validation flags that a peer recorded are not trusted. They are recomputed from block 0 on, and with them the world
-state. Colluding endorsers could sign anything, so every valid call of the contract is also re-executed: its writes must
-match, and its read set must hold every key that the contract reads. No other chaincode may write to the contract's
-namespace.
+The validation flags that a peer recorded are not trusted. For all transactions that can change the contract's records
+(see scope.py), they are recomputed from block 0 on, and with them those records. Colluding endorsers could sign
+anything, so every valid call of the contract is also re-executed: its writes must match, and its read set must hold
+every key that the contract reads. No other chaincode may write to the contract's namespace.
 """
 
 from __future__ import annotations
 
 import datetime
 import tempfile
-from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from cryptography import x509
 from fabric_protos.common import common_pb2
@@ -21,13 +20,14 @@ from fabric_fl.audit.changes import changed_records
 from fabric_fl.audit.finding import Finding, FirstFindings
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.reexecute import describe_deviation, endorsed_level
+from fabric_fl.audit.scope import Judgement, Scope
 from fabric_fl.errors import FabricFLError
 from fl_chaincode.levels import NEWEST_LEVEL
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.channel.configvalidator import ConfigUpdateRefused, check_update, is_configuration
 from hlf.channel.policies import SignedData
 from hlf.channel.signaturecache import SignatureCache
-from hlf.channel.txvalidator import VALID, TxValidator, signed_endorsements
+from hlf.channel.txvalidator import VALID, signed_endorsements
 from hlf.identity import Identity, InvalidIdentity
 from hlf.ledger.kvledger import InvalidBlock, KVLedger
 from hlf.ledger.rwset import TxRWSet
@@ -46,9 +46,7 @@ from hlf.protoutil import (
     unpack_transaction,
 )
 
-_NAMES = transaction_pb2.TxValidationCode
-_CODES_AFTER_ENDORSEMENT = (VALID, transaction_pb2.MVCC_READ_CONFLICT, transaction_pb2.PHANTOM_READ_CONFLICT)
-"""Codes which imply that the peer accepted the endorsements. Read conflicts are always checked again here."""
+_NAMES = {code: name for name, code in transaction_pb2.TxValidationCode.items()}
 _BLOCK_POLICY = "/Channel/Orderer/BlockValidation"
 
 
@@ -87,13 +85,12 @@ class Chain:
         chaincode: Name of the contract on the channel.
 
     Attributes:
-        transactions: Number of transactions validated so far.
-        unjudged: Number of transactions whose endorsements only a peer of the channel can check, by chaincode and
-            reason.
+        transactions: Number of transactions so far.
+        unjudged: How many of them were not judged, by chaincode and reason.
         changes: Findings that name the records which forged transactions have changed.
         config: The latest channel configuration.
         roots: By MSP ID, every root certificate so far, with the number of the block that introduced it.
-        ledger: The ledger rebuilt from the blocks.
+        ledger: The ledger rebuilt from the blocks, without other applications' state.
         tip: Hash of the latest block, which can be compared with a peer's.
         tip_time: The newest time that a client stated in the latest block; None if there is none.
     """
@@ -102,11 +99,12 @@ class Chain:
 
     def __init__(self, channel: str, chaincode: str) -> None:
         self.transactions = 0
-        self.unjudged: Counter[tuple[str, str]] = Counter()
         self.changes = FirstFindings()
         self.tip_time: datetime.datetime | None = None
         self.ledger = KVLedger.open(None, channel, on_disk=True)
         self.roots: dict[str, dict[x509.Certificate, int]] = {}
+        self._scope = Scope(chaincode, self.ledger)
+        self.unjudged = self._scope.unjudged
         self._channel = channel
         self._chaincode = chaincode
         self._last_config = 0
@@ -131,9 +129,8 @@ class Chain:
         where = f"block {number}"
         try:
             block = _parse_block(data)
-            self.tip_time = max(filter(None, map(_envelope_timestamp, block.data.data)), default=None)
-            findings = self._apply_config_block(block) if number == 0 else list(self._check_metadata(block, where))
-            findings += self._revalidate_and_commit(block, where)
+            self.tip_time = _newest_time(block.data.data)
+            findings = list(self._add_first(block, where) if number == 0 else self._add_next(block, where))
         except ConfigUpdateRefused as error:
             raise ChainBroken(Finding("configuration", None, str(error), where)) from error
         except (MalformedMessage, InvalidChannelConfig, InvalidBlock) as error:
@@ -145,7 +142,7 @@ class Chain:
         """Adopt a block's channel configuration and root certificates; return a finding if it is another channel's."""
         self.config = ChannelConfig.from_block(block)
         self._signatures = SignatureCache(self.config.msps)
-        self._validator = TxValidator(self.config, self.ledger, self._signatures, trust_peers=True)
+        self._scope.configure(self.config, self._signatures)
         self._last_config = block.header.number
         for msp_id, msp in self.config.msps.msps.items():
             for root in msp.root_certs:
@@ -154,37 +151,55 @@ class Chain:
             return [Finding("chain", None, f"the blocks are of channel {self.config.channel_id}", "block 0")]
         return []
 
-    def _revalidate_and_commit(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
-        """Validate a block's transactions again, commit it, and yield findings if the recorded outcome differs."""
-        recorded, recorded_hash = bytes(block.metadata.metadata[TRANSACTIONS_FILTER]), _commit_hash(block)
-        again = common_pb2.Block()
-        again.CopyFrom(block)
-        if block.header.number == 0:
-            self.ledger.commit(again, [VALID])
-            if recorded not in (b"", b"\0") or recorded_hash:
-                yield Finding("flags", None, "the first block has invalid flags", where)
-            return
-        configuration = is_configuration(block)
-        if configuration:
+    def _add_first(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+        yield from self._apply_config_block(block)
+        if block.metadata.metadata[TRANSACTIONS_FILTER] not in (b"", b"\0") or _commit_hash(block):
+            yield Finding("flags", None, "the first block has invalid flags", where)
+        self.ledger.commit(block, [VALID])
+
+    def _add_next(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+        envelopes, is_config = list(block.data.data), is_configuration(block)
+        flags = block.metadata.metadata[TRANSACTIONS_FILTER]
+        judgements = [Judgement(VALID)] if is_config else list(self._scope.judge(envelopes, flags))
+        endorsed = {at: envelopes[at] for at, each in enumerate(judgements) if each.is_judged and each.code == VALID}
+        # Other applications' clients may have any clock, so their times do not date the orderer's certificate.
+        yield from self._check_metadata(block, _newest_time(endorsed.values()), where, is_config=is_config)
+        if is_config:
             check_update(self.config, block, self._signatures)
-        codes = [VALID] if configuration else self._validation_codes(again, recorded)
-        findings = [] if configuration else list(self._check_transactions(block, codes, where))
-        rejected = {index for index, code in enumerate(codes) if code != VALID} | {index for index, _ in findings}
+        deviations = [] if is_config else list(self._check_transactions(endorsed, where))
+        yield from self._commit(block, judgements, deviations, where)
+        if not all(map(_is_one_envelope, envelopes)):
+            yield Finding("chain", None, "its transactions are not divided as an orderer divides them", where)
+        if is_config:
+            self._apply_config_block(block)
+
+    def _commit(
+        self,
+        block: common_pb2.Block,
+        judgements: Sequence[Judgement],
+        deviations: Sequence[tuple[int, Finding]],
+        where: str,
+    ) -> Iterator[Finding]:
+        """Commit a block, and yield its valid transactions' deviations, and how the recorded outcome differs."""
+        recorded, recorded_hash = bytes(block.metadata.metadata[TRANSACTIONS_FILTER]), _commit_hash(block)
+        rejected = {index for index, each in enumerate(judgements) if each.is_judged and each.code != VALID}
+        rejected |= {index for index, _ in deviations}
         self._note_changes(block.data.data[at] for at in sorted(rejected) if recorded[at : at + 1] == bytes([VALID]))
-        statuses = self.ledger.commit(again, codes).statuses
-        for index, status in enumerate(statuses):
+        statuses = self.ledger.commit(block, [each.code for each in judgements]).statuses
+        for index, (status, judgement) in enumerate(zip(statuses, judgements, strict=True)):
             place = f"{where}, transaction {index}"
-            if index >= len(recorded) or recorded[index] != status.code:
-                was = _NAMES.Name(recorded[index]) if index < len(recorded) else "nothing"
-                message = f"recorded as {was}, and is {_NAMES.Name(status.code)}"
+            if judgement.problem:
+                yield Finding("contract", _creator_msp_id(block.data.data[index]), judgement.problem, place)
+            elif judgement.is_judged and recorded[index : index + 1] != bytes([status.code]):
+                was = _NAMES.get(recorded[index], recorded[index]) if index < len(recorded) else "nothing"
+                message = f"recorded as {was}, and is {_NAMES[status.code]}"
                 yield Finding("flags", _creator_msp_id(block.data.data[index]), message, place)
-        yield from (finding for index, finding in findings if statuses[index].code == VALID)
+        yield from (finding for index, finding in deviations if statuses[index].code == VALID)
         if len(recorded) != len(statuses):
             yield Finding("flags", None, f"{len(recorded)} flags for {len(statuses)} transactions", where)
-        if recorded_hash != _commit_hash(again):
+        # The hash covers every application's writes so far. It is unsigned, so nothing else relies on it.
+        if not self.unjudged and recorded_hash != _commit_hash(block):
             yield Finding("state", None, "the commit hash is not that of the block's flags and writes", where)
-        if configuration:
-            self._apply_config_block(block)
 
     def _note_changes(self, envelopes: Iterable[bytes]) -> None:
         """Add to `changes` the records that these transactions of the next block write wrongly."""
@@ -192,19 +207,11 @@ class Chain:
             with self.ledger.snapshot() as snapshot:
                 self.changes.extend(changed_records(SnapshotState(snapshot, self._chaincode), envelope, self._level))
 
-    def _validation_codes(self, block: common_pb2.Block, recorded: bytes) -> list[int]:
-        """Return each transaction's validation code, keeping the recorded one if only a peer can check endorsements."""
-        codes = self._validator.validate(block)
-        for index, unjudged in self._validator.unchecked.items():
-            if codes[index] == VALID:
-                self.unjudged[unjudged] += 1
-                if index < len(recorded) and recorded[index] not in _CODES_AFTER_ENDORSEMENT:
-                    codes[index] = recorded[index]
-        return codes
-
     # ---------------------------------------------------------------- the orderer's part
 
-    def _check_metadata(self, block: common_pb2.Block, where: str) -> Iterator[Finding]:
+    def _check_metadata(
+        self, block: common_pb2.Block, moment: datetime.datetime | None, where: str, *, is_config: bool
+    ) -> Iterator[Finding]:
         """Yield findings if a block's orderer signatures or its other metadata are wrong."""
         signed = block_metadata(block, SIGNATURES)
         signatures = list(self._orderer_signatures(signed, block_header_bytes(block.header)))
@@ -212,7 +219,7 @@ class Chain:
         if not self.config.evaluate(_BLOCK_POLICY, signers) or len(signers) != len(signatures):
             yield Finding("orderer", None, "it has no valid signature of one of the channel's orderers", where)
         value = unmarshal(common_pb2.OrdererBlockMetadata, signed.value)
-        newest = block.header.number if is_configuration(block) else self._last_config
+        newest = block.header.number if is_config else self._last_config
         if value.last_config.index != newest:
             yield Finding("orderer", None, f"names block {value.last_config.index} as the configuration", where)
         # These legacy metadata slots are unsigned, so compare them with the signed values.
@@ -223,7 +230,9 @@ class Chain:
             if block.metadata.metadata[slot] and block_metadata(block, slot).value != expected:
                 yield Finding("orderer", None, f"metadata {slot} differs from what the orderer has signed", where)
         for signer in signers:
-            yield from _check_certificate_period(signer, self.tip_time, "the orderer", where)
+            # A SmartBFT orderer can renew its certificate with the same key, while the channel keeps the old one.
+            if signer.serialize() not in self.config.consenters.values():
+                yield from _check_certificate_period(signer, moment, "the orderer", where)
 
     def _orderer_signatures(self, metadata: common_pb2.Metadata, header: bytes) -> Iterator[SignedData]:
         """Yield the orderers' signatures. Raft's carry a certificate, SmartBFT's a consenter ID from the config."""
@@ -239,14 +248,10 @@ class Chain:
 
     # ---------------------------------------------------------------- transactions
 
-    def _check_transactions(
-        self, block: common_pb2.Block, codes: list[int], where: str
-    ) -> Iterator[tuple[int, Finding]]:
+    def _check_transactions(self, envelopes: Mapping[int, bytes], where: str) -> Iterator[tuple[int, Finding]]:
         """Check the certificates of a block's valid transactions, and re-execute them; yield (index, finding) pairs."""
-        with self.ledger.snapshot() as snapshot:
-            for index, (data, code) in enumerate(zip(block.data.data, codes, strict=True)):
-                if code != VALID:
-                    continue
+        for index, data in envelopes.items():
+            with self.ledger.snapshot() as snapshot:
                 place = f"{where}, transaction {index}"
                 envelope = unpack_envelope(data)
                 for finding in self._check_certificates(envelope, _envelope_timestamp(data), place):
@@ -289,6 +294,22 @@ def _parse_block(data: bytes) -> common_pb2.Block:
     if block.SerializeToString() != data or len(block.metadata.metadata) <= COMMIT_HASH:
         raise MalformedMessage("it is not exactly one block")
     return block
+
+
+def _is_one_envelope(data: bytes) -> bool:
+    """Return whether these bytes are exactly one signed transaction, as Fabric's peers require.
+
+    A block's hash does not cover where each transaction ends. Joined to the next one, a transaction would be hidden.
+    """
+    try:
+        envelope = unmarshal(common_pb2.Envelope, data)
+    except MalformedMessage:
+        return False
+    return bool(envelope.payload and envelope.signature and envelope.SerializeToString() == data)
+
+
+def _newest_time(envelopes: Iterable[bytes]) -> datetime.datetime | None:
+    return max(filter(None, map(_envelope_timestamp, envelopes)), default=None)
 
 
 def _check_certificate_period(

@@ -17,7 +17,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.record_types import KINDS
 from fl_chaincode.records import Model, Reveal, Round
-from hlf.ledger.rwset import TxRWSet
+from hlf.ledger.rwset import RWSetError, TxRWSet
 from hlf.protoutil import MalformedMessage, unpack_envelope, unpack_transaction
 
 CHANGED = "changed"
@@ -36,7 +36,7 @@ def changed_records(state: SnapshotState, envelope: bytes, level: int) -> list[F
         unpacked = unpack_envelope(envelope)
         call = unpack_transaction(unpacked.payload.data)
         invoked, rwset = call.chaincode_action.chaincode_id.name, TxRWSet.parse(call.chaincode_action.results)
-    except MalformedMessage:
+    except (MalformedMessage, RWSetError):
         return []
     describe_deviation(state, invoked, unpacked.signature_header.creator, call.spec.input.args, rwset, level)
     written = written_values(rwset, state.chaincode)

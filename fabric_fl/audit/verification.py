@@ -41,7 +41,7 @@ class Verification:
     Attributes:
         about: The export's manifest.
         blocks: Number of blocks that were checked.
-        transactions: Number of transactions that were validated.
+        transactions: Number of transactions in them.
         rounds: Results of the replayed rounds.
         unchecked: The other committed rounds; all of them for an export without blobs.
         uncommitted: Aborted and unfinished rounds; none for an export without blobs.
@@ -50,8 +50,7 @@ class Verification:
         roots: SHA-256 fingerprints of the root certificates on which the verification relies, by MSP ID.
         findings: Failed checks, in the order of the file. Those of the kind `changed` name a forged record or blob, and
             its round.
-        unjudged: How many transactions of other applications were accepted without being checked, by chaincode and
-            reason.
+        unjudged: How many transactions were not judged, because they cannot change the task, by chaincode and reason.
         tip_time: The time that clients stated in the last block. Nothing later is covered, such as a revocation.
         has_ended: Whether the task had ended, and all its rounds were settled, by the last block. If not, it was still
             running, or the exporter has left out its end.

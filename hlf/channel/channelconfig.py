@@ -65,6 +65,8 @@ class ChannelConfig:
         consenters: The serialised identity of each orderer of a SmartBFT channel, by the number that it signs with.
         anchor_peers: ``(host, port)`` pairs by MSP id.
         batch: The orderer's settings for cutting blocks.
+        idemix_organizations: MSP ids of the organisations with Idemix identities, which cannot be verified here. They
+            are in neither `msps` nor `organizations`.
     """
 
     channel_id: str
@@ -77,6 +79,7 @@ class ChannelConfig:
     consenters: Mapping[int, bytes]
     anchor_peers: Mapping[str, tuple[tuple[str, int], ...]]
     batch: BatchSettings
+    idemix_organizations: frozenset[str] = frozenset()
 
     @classmethod
     def from_block(cls, block: common_pb2.Block) -> ChannelConfig:
@@ -105,7 +108,7 @@ class ChannelConfig:
         application, orderer = root.groups["Application"], root.groups["Orderer"]
         capabilities = set(_parse_config_value(root, "Capabilities", configuration_pb2.Capabilities).capabilities)
         application_msps, orderer_msps = (
-            {name: _read_msp(name, group, capabilities) for name, group in part.groups.items()}
+            {name: _read_msp(name, group, capabilities) for name, group in part.groups.items() if _is_x509(group)}
             for part in (application, orderer)
         )
         policies: dict[str, Policy] = {}
@@ -121,6 +124,7 @@ class ChannelConfig:
                 for peer in _parse_config_value(group, "AnchorPeers", peer_pb2.AnchorPeers).anchor_peers
             )
             for name, group in application.groups.items()
+            if name in application_msps
         }
         return cls(
             channel_id=channel_id,
@@ -133,6 +137,9 @@ class ChannelConfig:
             consenters=MappingProxyType(_read_consenters(orderer)),
             anchor_peers=MappingProxyType(anchors),
             batch=_read_orderer_batch_settings(orderer),
+            idemix_organizations=frozenset(
+                _parse_fabric_msp_config(group).name for group in application.groups.values() if not _is_x509(group)
+            ),
         )
 
     def policy(self, path: str) -> Policy:
@@ -186,14 +193,20 @@ def _parse_config_value(group: configtx_pb2.ConfigGroup, key: str, message_type:
     return unmarshal(message_type, group.values[key].value if key in group.values else b"")
 
 
+def _is_x509(group: configtx_pb2.ConfigGroup) -> bool:
+    return bool(_parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).type == 0)
+
+
 def _parse_fabric_msp_config(group: configtx_pb2.ConfigGroup) -> Any:
-    return unmarshal(msp_config_pb2.FabricMSPConfig, _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).config)
+    """Return an organisation's `FabricMSPConfig`. That of an Idemix organisation has only its name."""
+    content = _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).config
+    if _is_x509(group):
+        return unmarshal(msp_config_pb2.FabricMSPConfig, content)
+    return msp_config_pb2.FabricMSPConfig(name=unmarshal(msp_config_pb2.IdemixMSPConfig, content).name)
 
 
 def _read_msp(name: str, group: configtx_pb2.ConfigGroup, capabilities: set[str]) -> MSP:
     """Build an organisation's `MSP` from its configuration group and the channel's capabilities."""
-    if _parse_config_value(group, "MSP", msp_config_pb2.MSPConfig).type != 0:
-        raise InvalidChannelConfig(f"organisation {name}: only X.509 MSPs are supported")
     config = _parse_fabric_msp_config(group)
     try:
         return MSP(

@@ -1,21 +1,21 @@
 """Transaction validation before the MVCC check: message format, signatures and endorsement policies.
 
 The checks run in Fabric's order, because the first failure determines the validation code. Certificate expiry is
-ignored, so that a transaction's validity does not depend on when the chain is replayed.
+ignored, so that a transaction's validity does not depend on when the chain is replayed. Key-level endorsement policies
+and validation plugins are not applied.
 
 References:
-    Fabric, ``core/common/validation/msgvalidation.go``, ``core/committer/txvalidator/v20`` and
-    ``core/common/validation/statebased``.
+    Fabric, ``core/common/validation/msgvalidation.go`` and ``core/committer/txvalidator/v20``.
 """
 
 from __future__ import annotations
 
 import functools
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import TypeVar
 
-from fabric_protos.common import common_pb2, policies_pb2
-from fabric_protos.ledger.rwset.kvrwset import kv_rwset_pb2
+from fabric_protos.common import common_pb2
+from fabric_protos.msp import identities_pb2
 from fabric_protos.peer import (
     chaincode_event_pb2,
     policy_pb2,
@@ -28,11 +28,11 @@ from google.protobuf.message import Message
 from hlf import policydsl
 from hlf.channel import lifecycle_tx
 from hlf.channel.channelconfig import ChannelConfig
-from hlf.channel.policies import InvalidPolicy, Policy, SignedData
+from hlf.channel.policies import InvalidPolicy, SignedData
 from hlf.channel.signaturecache import SignatureCache
 from hlf.identity import Identity, InvalidIdentity
 from hlf.ledger.kvledger import KVLedger
-from hlf.ledger.rwset import NsRWSet, RWSetError, TxRWSet
+from hlf.ledger.rwset import RWSetError, TxRWSet
 from hlf.ledger.statedb import PUBLIC, Snapshot
 from hlf.protoutil import MalformedMessage, compute_tx_id, transaction_proposal_hash, unmarshal
 
@@ -40,9 +40,6 @@ VALID = int(transaction_pb2.VALID)
 _Message = TypeVar("_Message", bound=Message)
 _TYPES = (common_pb2.ENDORSER_TRANSACTION, common_pb2.CONFIG_UPDATE, common_pb2.CONFIG)
 _CACHED_POLICIES = 256
-_LSCC = "lscc"  # the namespace in which Fabric 1.4's lifecycle keeps its definitions
-
-_Key = tuple[str, str, bytes]  # namespace, collection, key
 
 
 class _Invalid(Exception):  # noqa: N818 -- carries a code, is not a failure of the program
@@ -60,11 +57,8 @@ class TxValidator:
         config: The channel's configuration.
         ledger: The ledger that holds the chaincode definitions and earlier transactions.
         signatures: A signature cache shared with other components that verify the same transactions.
-        trust_peers: Whether the blocks were already validated by Fabric peers. If so, endorsements that this class
-            cannot check (legacy lifecycle, custom validation plugins) are accepted and listed in `unchecked`.
-
-    Attributes:
-        unchecked: The unchecked endorsements of the last block, as (chaincode, reason) by transaction index.
+        namespaces: If given, only these namespaces' endorsement policies are checked, and an Idemix creator's signature
+            is assumed to be right. VALID then only means that no fault was found.
     """
 
     def __init__(
@@ -73,11 +67,9 @@ class TxValidator:
         ledger: KVLedger,
         signatures: SignatureCache | None = None,
         *,
-        trust_peers: bool = False,
+        namespaces: Container[str] | None = None,
     ) -> None:
-        self.unchecked: dict[int, tuple[str, str]] = {}
-        self._trust_peers = trust_peers
-        self._index = 0
+        self._namespaces = namespaces
         self._config = config
         self._ledger = ledger
         self._signatures = signatures or SignatureCache(config.msps)
@@ -87,12 +79,9 @@ class TxValidator:
         """Return a validation code for each transaction in a block. MVCC conflicts are checked later, at commit."""
         codes: list[int] = []
         seen = set()
-        changed: set[_Key] = set()  # keys whose key-level policy a transaction of this block has set
-        self.unchecked = {}
         with self._ledger.snapshot() as snapshot:
             for envelope in block.data.data:
-                self._index = len(codes)
-                code, tx_id = self.validate_transaction(envelope, snapshot, changed)
+                code, tx_id = self.validate_transaction(envelope, snapshot)
                 if code == VALID:
                     if tx_id in seen:
                         code = int(transaction_pb2.DUPLICATE_TXID)
@@ -100,9 +89,7 @@ class TxValidator:
                 codes.append(code)
         return codes
 
-    def validate_transaction(
-        self, envelope: bytes, snapshot: Snapshot, changed: set[_Key] | None = None
-    ) -> tuple[int, str]:
+    def validate_transaction(self, envelope: bytes, snapshot: Snapshot) -> tuple[int, str]:
         """Check one transaction's format, signature and endorsements, and return its validation code and ID.
 
         The ID is "" if the transaction is invalid.
@@ -110,15 +97,13 @@ class TxValidator:
         Args:
             envelope: The serialised transaction.
             snapshot: The ledger's state before the block that contains the transaction.
-            changed: The keys whose key-level endorsement policy was set by earlier transactions of the same block. The
-                keys for which this transaction sets a policy are added to the set.
         """
         try:
-            return VALID, self._check_transaction(envelope, snapshot, set() if changed is None else changed)
+            return VALID, self._check_transaction(envelope, snapshot)
         except _Invalid as invalid:
             return invalid.code, ""
 
-    def _check_transaction(self, data: bytes, snapshot: Snapshot, changed: set[_Key]) -> str:
+    def _check_transaction(self, data: bytes, snapshot: Snapshot) -> str:
         """Check a transaction's format, signature, uniqueness and endorsements. Return its ID, or raise `_Invalid`."""
         envelope = _parse_or_invalidate(common_pb2.Envelope, data, transaction_pb2.INVALID_OTHER_REASON)
         payload = _parse_or_invalidate(common_pb2.Payload, envelope.payload, transaction_pb2.BAD_PAYLOAD)
@@ -135,7 +120,7 @@ class TxValidator:
         if self._ledger.tx_exists(channel_header.tx_id):
             raise _Invalid(transaction_pb2.DUPLICATE_TXID)
         rwset, chaincode = _parse_chaincode_action(channel_header, action_payload, response_payload)
-        self._check_endorsements(rwset, chaincode, action_payload.action, snapshot, changed)
+        self._check_endorsements(rwset, chaincode, action_payload.action, snapshot)
         tx_id: str = channel_header.tx_id
         return tx_id
 
@@ -148,12 +133,17 @@ class TxValidator:
         try:
             # Fabric also reports an unknown channel as a bad creator signature, because it knows no members there.
             if channel_header.channel_id == self._config.channel_id:
+                if self._namespaces is not None and self._is_idemix(signature_header.creator):
+                    return
                 creator = self._signatures.deserialize(signature_header.creator)
                 if self._signatures.verify(creator, envelope.payload, envelope.signature):
                     return
-        except InvalidIdentity:
+        except (InvalidIdentity, MalformedMessage):
             pass
         raise _Invalid(transaction_pb2.BAD_CREATOR_SIGNATURE)
+
+    def _is_idemix(self, creator: bytes) -> bool:
+        return unmarshal(identities_pb2.SerializedIdentity, creator).mspid in self._config.idemix_organizations
 
     def _check_endorsements(
         self,
@@ -161,7 +151,6 @@ class TxValidator:
         chaincode: str,
         action: transaction_pb2.ChaincodeEndorsedAction,
         snapshot: Snapshot,
-        changed: set[_Key],
     ) -> None:
         """Check that a transaction satisfies the endorsement policies of its chaincode and each namespace it writes."""
         parts = {part.namespace: part for part in rwset.namespaces}
@@ -169,25 +158,24 @@ class TxValidator:
         written = sorted(part.namespace for part in touched if part.namespace != chaincode)
         endorsers: list[Identity] | None = None
         for namespace in (chaincode, *written):
+            if self._namespaces is not None and namespace not in self._namespaces:
+                continue
             try:
                 definition = self._chaincode_definition(namespace, snapshot)
             except MalformedMessage:
                 definition = None
-            if self._trust_peers and (why := _unsupported_reason(namespace, definition, snapshot)):
-                self.unchecked[self._index] = (namespace, why)
-                continue
             if definition is None or not definition.validation_plugin or not definition.validation_parameter:
                 raise _Invalid(transaction_pb2.INVALID_CHAINCODE)
             if endorsers is None:
                 endorsers = self._signatures.valid_identities(signed_endorsements(action))
+            keys = parts[namespace].written_keys() if namespace in parts else ()
+            collections = {collection for collection, _ in keys} or {PUBLIC}
             try:
-                part = parts.get(namespace) or NsRWSet(namespace, kv_rwset_pb2.KVRWSet())
-                policies = list(self._required_endorsement_policies(definition, part, snapshot, changed))
+                policies = [self._policy(self._collection_policy(definition, each)) for each in collections]
             except (InvalidPolicy, InvalidIdentity, MalformedMessage):
                 raise _Invalid(transaction_pb2.ENDORSEMENT_POLICY_FAILURE) from None
             if not all(policy.evaluate(endorsers, self._config.msps) for policy in policies):
                 raise _Invalid(transaction_pb2.ENDORSEMENT_POLICY_FAILURE)
-            changed.update((namespace, collection, key) for collection, key in part.keys_with_metadata())
 
     def _chaincode_definition(self, namespace: str, snapshot: Snapshot) -> lifecycle_tx.ChaincodeDefinition | None:
         """Return the committed definition of a namespace's chaincode, or None. `_lifecycle` has a built-in one."""
@@ -196,39 +184,8 @@ class TxValidator:
             return lifecycle_tx.ChaincodeDefinition(namespace, lifecycle_tx.VERSION, validation_parameter=policy)
         return lifecycle_tx.read_definition(lifecycle_tx.state_reader(snapshot), namespace)
 
-    def _required_endorsement_policies(
-        self, definition: lifecycle_tx.ChaincodeDefinition, part: NsRWSet, snapshot: Snapshot, changed: set[_Key]
-    ) -> Iterator[Policy]:
-        """Yield the endorsement policies for a transaction's writes to one namespace.
-
-        Each written key needs its key-level policy, or else its collection's or the chaincode's. With no writes, the
-        chaincode's applies. A key in `changed` raises `InvalidPolicy`, because it was endorsed under an older policy.
-        """
-        general = set()  # collections with a written key that has no key-level policy
-        written = part.written_keys()
-        for collection, keys in written.items():
-            guarded = snapshot.state.has_policies(part.namespace, collection)
-            if not guarded and not changed:
-                general.add(collection)
-                continue
-            for key in keys:
-                if (part.namespace, collection, key) in changed:
-                    raise InvalidPolicy("an earlier transaction of the block has set the key's policy")
-                own = snapshot.state.policy(part.namespace, collection, key) if guarded else None
-                if own is None:
-                    general.add(collection)
-                else:
-                    envelope = unmarshal(policies_pb2.SignaturePolicyEnvelope, own)
-                    yield self._policy(policy_pb2.ApplicationPolicy(signature_policy=envelope).SerializeToString())
-        for collection in sorted(general) if written else (PUBLIC,):
-            yield self._policy(self._general_policy(definition, collection))
-
-    def _general_policy(self, definition: lifecycle_tx.ChaincodeDefinition, collection: str) -> bytes:
-        """Return the serialised endorsement policy for writes to a key that has no key-level policy.
-
-        This is the policy of the key's private data collection, or the chaincode's if the key is public or the
-        collection has no policy.
-        """
+    def _collection_policy(self, definition: lifecycle_tx.ChaincodeDefinition, collection: str) -> bytes:
+        """Return the serialised endorsement policy for writes to a collection: its own, or else the chaincode's."""
         if collection == PUBLIC:
             return definition.validation_parameter
         owner = lifecycle_tx.implicit_collection_owner(collection)
@@ -250,21 +207,6 @@ class TxValidator:
             return lifecycle_tx.policy_reference(f"{path}/Endorsement")
         any_member = policy_pb2.ApplicationPolicy(signature_policy=policydsl.parse(f"OR('{msp_id}.member')"))
         return bytes(any_member.SerializeToString())
-
-
-def _unsupported_reason(
-    namespace: str, definition: lifecycle_tx.ChaincodeDefinition | None, snapshot: Snapshot
-) -> str | None:
-    """Return why a chaincode's transactions cannot be validated by this Python implementation, or None if they can.
-
-    It supports neither chaincodes defined with Fabric 1.4's lifecycle, nor custom validation plugins.
-    """
-    if definition is None:
-        legacy = namespace == _LSCC or snapshot.get(_LSCC, namespace) is not None
-        return "it was defined by the lifecycle of Fabric 1.4" if legacy else None
-    if definition.validation_plugin not in ("", "vscc"):
-        return f"it has the validation plugin {definition.validation_plugin}"
-    return None
 
 
 def _parse_and_check_headers(

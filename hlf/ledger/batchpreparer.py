@@ -56,7 +56,7 @@ def prepare_batch(
                 code = mvcc.validate(rwset, state, batch.updates)
             if code == _VALID:
                 height = Height(number, index)
-                mvcc.apply_writes(rwset, height, batch.updates, state)
+                mvcc.apply_writes(rwset, height, batch.updates)
                 batch.rwsets[index] = rwset
                 for part in rwset.namespaces:
                     batch.history.extend((part.namespace, write.key.encode(), height) for write in part.kv.writes)

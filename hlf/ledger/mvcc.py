@@ -19,7 +19,6 @@ from hlf.ledger.rangequery import RangeQueryResults
 from hlf.ledger.rwset import CollectionRWSet, Height, TxRWSet, is_delete, version_of
 from hlf.ledger.statedb import PUBLIC, StateDB, Update, UpdateBatch
 
-_VALIDATION_PARAMETER = "VALIDATION_PARAMETER"
 _HASH_OF_NOTHING = hashlib.sha256(b"").digest()  # Writing an empty value deletes the key.
 
 
@@ -57,35 +56,17 @@ def validate_range_queries(
     return all(_validate_range_query(namespace, query, state, updates) for query in queries)
 
 
-def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch, state: StateDB) -> None:
-    """Add a valid transaction's writes and key-level endorsement policies to `updates`, its block's pending writes."""
+def apply_writes(rwset: TxRWSet, height: Height, updates: UpdateBatch) -> None:
+    """Add a valid transaction's writes to `updates`, its block's pending writes. Keys' metadata are not kept."""
     for part in rwset.namespaces:
-        written = {}
         for write in part.kv.writes:
-            written[PUBLIC, write.key.encode()] = None if is_delete(write) else write.value
-        policies = {(PUBLIC, write.key.encode()): key_level_policy(write.entries) for write in part.kv.metadata_writes}
+            update = Update(None if is_delete(write) else write.value, height)
+            updates.put(part.namespace, PUBLIC, write.key.encode(), update)
         for collection in part.collections:
             for hashed in collection.hashed.hashed_writes:
-                gone = hashed.is_delete or hashed.value_hash in (b"", _HASH_OF_NOTHING)
-                written[collection.name, hashed.key_hash] = None if gone else hashed.value_hash
-            for metadata in collection.hashed.metadata_writes:
-                policies[collection.name, metadata.key_hash] = key_level_policy(metadata.entries)
-        for (name, key), policy in policies.items():
-            if (name, key) not in written:  # Only the policy changes: the value, if any, gets a new version.
-                latest = updates.get(part.namespace, name, key) or state.get(part.namespace, key, name)
-                if latest is None or latest.value is None:
-                    continue
-                written[name, key] = latest.value
-            updates.put_policy(part.namespace, name, key, policy)
-        for (name, key), value in written.items():
-            updates.put(part.namespace, name, key, Update(value, height))
-            if value is None and state.has_policies(part.namespace, name):
-                updates.put_policy(part.namespace, name, key, None)
-
-
-def key_level_policy(entries: Iterable[kv_rwset_pb2.KVMetadataEntry]) -> bytes | None:
-    """Return the key-level endorsement policy in a state key's metadata entries, or None if there is none."""
-    return next((entry.value for entry in entries if entry.name == _VALIDATION_PARAMETER and entry.value), None)
+                is_gone = hashed.is_delete or hashed.value_hash in (b"", _HASH_OF_NOTHING)
+                update = Update(None if is_gone else hashed.value_hash, height)
+                updates.put(part.namespace, collection.name, hashed.key_hash, update)
 
 
 def _validate_hashed_reads(namespace: str, collection: CollectionRWSet, state: StateDB, updates: UpdateBatch) -> bool:

@@ -210,26 +210,15 @@ class NsRWSet:
         """Whether the transaction sets any key's metadata, such as an endorsement policy, in this namespace."""
         return bool(self.kv.metadata_writes) or any(each.hashed.metadata_writes for each in self.collections)
 
-    def keys_with_metadata(self) -> Iterator[tuple[str, bytes]]:
-        """Yield (collection, key) for each key whose metadata the transaction writes. "" is the public state."""
-        yield from (("", write.key.encode()) for write in self.kv.metadata_writes)
-        for each in self.collections:
-            yield from ((each.name, write.key_hash) for write in each.hashed.metadata_writes)
+    def written_keys(self) -> Iterator[tuple[str, bytes]]:
+        """Yield (collection, key) for each key whose value or metadata the transaction writes.
 
-    def written_keys(self) -> dict[str, list[bytes]]:
-        """Return the keys whose value or metadata the transaction writes, grouped by private data collection.
-
-        Public keys are listed under "". The keys of a private data collection are given as hashes.
+        Public keys have the collection "". The keys of a private data collection are given as hashes.
         """
-        keys: dict[str, list[bytes]] = {}
-        if self.kv.writes:
-            keys[""] = [write.key.encode() for write in self.kv.writes]
+        yield from (("", write.key.encode()) for write in (*self.kv.writes, *self.kv.metadata_writes))
         for each in self.collections:
-            if each.hashed.hashed_writes:
-                keys[each.name] = [write.key_hash for write in each.hashed.hashed_writes]
-        for collection, key in self.keys_with_metadata():
-            keys.setdefault(collection, []).append(key)
-        return keys
+            writes = (*each.hashed.hashed_writes, *each.hashed.metadata_writes)
+            yield from ((each.name, write.key_hash) for write in writes)
 
 
 @dataclass(frozen=True)

@@ -14,12 +14,8 @@ from hlf.ledger.rwset import Height
 PUBLIC = ""
 """The collection name for public state. Other collections hold hashes of private keys and values."""
 
-_POLICIES = "!"
-"""Prefix of the pseudo-collections that store key-level endorsement policies. No real collection starts with it."""
-
 _GET = "SELECT value, block, tx FROM state WHERE namespace=? AND collection=? AND key=?"
 _GET_SEVERAL = "SELECT key, value, block, tx FROM state WHERE namespace=? AND collection='' AND key IN ({})"
-_ANY = "SELECT 1 FROM state WHERE namespace=? AND collection=? LIMIT 1"
 _VERSION = "SELECT block, tx FROM state WHERE namespace=? AND collection=? AND key=?"
 _RANGE = "SELECT key, value, block, tx FROM state WHERE namespace=? AND collection='' AND key>=?"
 _KEYS_PER_QUERY = 500
@@ -46,7 +42,6 @@ class UpdateBatch:
 
     def __init__(self) -> None:
         self._updates: dict[tuple[str, str], dict[bytes, Update]] = {}
-        self.policies: dict[tuple[str, str, bytes], bytes | None] = {}
 
     def put(self, namespace: str, collection: str, key: bytes, update: Update) -> None:
         """Record a pending write to a key, replacing any earlier write to it in this block."""
@@ -55,13 +50,6 @@ class UpdateBatch:
     def get(self, namespace: str, collection: str, key: bytes) -> Update | None:
         """Return this block's pending write to a key, or None if there is none."""
         return self._updates.get((namespace, collection), {}).get(key)
-
-    def put_policy(self, namespace: str, collection: str, key: bytes, policy: bytes | None) -> None:
-        """Record a pending change to a key's key-level endorsement policy. None removes the policy.
-
-        Unlike writes of values, these changes are not included in the block's commit hash.
-        """
-        self.policies[namespace, collection, key] = policy
 
     def range(self, namespace: str, start: bytes, end: bytes) -> Iterator[tuple[bytes, Update]]:
         """Yield the pending writes to public keys with start ≤ key < end, in key order. An empty `end` is unbounded."""
@@ -105,15 +93,6 @@ class StateDB:
         row = self._connection.execute(_VERSION, (namespace, collection, key)).fetchone()
         return Height(row[0], row[1]) if row else None
 
-    def has_policies(self, namespace: str, collection: str) -> bool:
-        """Return whether any key of a collection has a key-level endorsement policy."""
-        return self._connection.execute(_ANY, (namespace, _POLICIES + collection)).fetchone() is not None
-
-    def policy(self, namespace: str, collection: str, key: bytes) -> bytes | None:
-        """Return a key's key-level endorsement policy as a serialised ``SignaturePolicyEnvelope``, or None if unset."""
-        entry = self.get(namespace, key, _POLICIES + collection)
-        return entry.value if entry else None
-
     def range(self, namespace: str, start: bytes, end: bytes) -> Iterator[tuple[bytes, VersionedValue]]:
         """Yield the public keys with start ≤ key < end and their versioned values. An empty `end` is unbounded.
 
@@ -147,11 +126,6 @@ class StateDB:
                 deletes.append((namespace, collection, key))
             else:
                 puts.append((namespace, collection, key, update.value, *update.version))
-        for (namespace, collection, key), policy in sorted(batch.policies.items()):
-            if policy is None:
-                deletes.append((namespace, _POLICIES + collection, key))
-            else:
-                puts.append((namespace, _POLICIES + collection, key, policy, 0, 0))
         self._connection.executemany("DELETE FROM state WHERE namespace=? AND collection=? AND key=?", deletes)
         self._connection.executemany("INSERT OR REPLACE INTO state VALUES (?, ?, ?, ?, ?, ?)", puts)
 

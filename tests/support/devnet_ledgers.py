@@ -82,11 +82,12 @@ def endorsed(
     channel: str = CHANNEL,
     events: bytes = b"",
     nonce: bytes | None = None,
+    args: Sequence[str] = ("invoke",),
 ) -> common_pb2.Envelope:
     """Return a signed transaction with the results, endorsed by two organisations unless told otherwise."""
     org1, org2, *_ = organizations()
     creator = creator or org1.client
-    proposal, _ = create_chaincode_proposal(channel, chaincode, ["invoke"], creator.serialize(), nonce=nonce)
+    proposal, _ = create_chaincode_proposal(channel, chaincode, args, creator.serialize(), nonce=nonce)
     response = proposal_response_pb2.Response(status=200)
     payload = proposal_response_payload(
         unpack_proposal(proposal.SerializeToString()).hash,

@@ -32,6 +32,7 @@ from hlf.protoutil import (
 )
 
 ORDERER = organizations()[3]
+CONTRACT = "fl"
 Code = transaction_pb2.TxValidationCode
 
 
@@ -43,7 +44,7 @@ def policy_of(rule: str) -> policies_pb2.Policy:
 
 
 class SignedChain:
-    """A channel of org1 to org3 on which the chaincode is defined, and whose administrators may change it.
+    """A channel of org1 to org3 on which the contract and another chaincode are defined; administrators may change it.
 
     Attributes:
         blocks: As a peer stores them.
@@ -51,31 +52,31 @@ class SignedChain:
     """
 
     def __init__(self) -> None:
-        self._ledger = KVLedger.open(None, CHANNEL)
+        self.ledger = KVLedger.open(None, CHANNEL)
         self.blocks: list[bytes] = []
         self.consenters: dict[int, SigningIdentity] = {}
         self._commit(common_pb2.Block.FromString(genesis()), [0])
-        self.define(ChaincodeDefinition(CHAINCODE, "1.0"))
+        self.define(ChaincodeDefinition(CHAINCODE, "1.0"), ChaincodeDefinition(CONTRACT, "1.0"))
 
     def close(self) -> None:
-        self._ledger.close()
+        self.ledger.close()
 
     @property
     def height(self) -> int:
-        return self._ledger.height
+        return self.ledger.height
 
     def add(self, *envelopes: common_pb2.Envelope | bytes, flags: Sequence[int] | None = None) -> list[str]:
         """Add a block; return what its transactions are, or what a lying peer says that they are."""
         data = [each if isinstance(each, bytes) else each.SerializeToString() for each in envelopes]
         block = self._signed(data)
-        return self._commit(block, TxValidator(self.config, self._ledger).validate(block) if flags is None else flags)
+        return self._commit(block, TxValidator(self.config, self.ledger).validate(block) if flags is None else flags)
 
-    def define(self, definition: ChaincodeDefinition) -> None:
+    def define(self, *definitions: ChaincodeDefinition) -> None:
         org1, org2, *_ = organizations()
-        with self._ledger.snapshot() as snapshot:
+        with self.ledger.snapshot() as snapshot:
             endorsers = [org1.node, org2.node]
-            envelope = definition_transaction(CHANNEL, definition, org1.admin, endorsers, snapshot)
-        assert self.add(envelope) == ["VALID"]
+            envelopes = [definition_transaction(CHANNEL, each, org1.admin, endorsers, snapshot) for each in definitions]
+        assert set(self.add(*envelopes)) == {"VALID"}
 
     def configure(
         self,
@@ -131,7 +132,7 @@ class SignedChain:
         self._commit(self._signed([envelope], configuration=True), [0])
 
     def _signed(self, data: list[bytes], *, configuration: bool = False) -> common_pb2.Block:
-        block = new_block(self.height, self._ledger.tip_hash, data)
+        block = new_block(self.height, self.ledger.tip_hash, data)
         last_config = self.height if configuration else self._last_config
         sign_block(block, ORDERER.node, last_config)
         if self.consenters:
@@ -145,7 +146,7 @@ class SignedChain:
         return block
 
     def _commit(self, block: common_pb2.Block, codes: Sequence[int]) -> list[str]:
-        committed = self._ledger.commit(block, codes)
+        committed = self.ledger.commit(block, codes)
         self.blocks.append(committed.data)
         if _type_of(block) == common_pb2.CONFIG:
             self.config = ChannelConfig.from_block(block)
@@ -154,11 +155,17 @@ class SignedChain:
 
 
 def writing(key: str, creator: SigningIdentity, endorsers: Sequence[SigningIdentity], version: str = "1.0") -> bytes:
-    """Return a transaction that writes a key."""
+    """Return another application's transaction, which writes a key."""
     builder = RWSetBuilder()
     builder.add_write(CHAINCODE, key, b"v")
     envelope = endorsed(builder.serialize(), creator=creator, endorsers=endorsers, version=version)
     return bytes(envelope.SerializeToString())
+
+
+def calling(task: str, creator: SigningIdentity, endorsers: Sequence[SigningIdentity], version: str = "1.0") -> bytes:
+    """Return a transaction that calls the contract, and so is judged by an audit."""
+    call = {"chaincode": CONTRACT, "args": ("tasks:Read", task), "version": version}
+    return bytes(endorsed(b"", creator=creator, endorsers=endorsers, **call).SerializeToString())
 
 
 def judged(blocks: Iterable[bytes]) -> tuple[Chain, list[Finding]]:
@@ -167,7 +174,7 @@ def judged(blocks: Iterable[bytes]) -> tuple[Chain, list[Finding]]:
     Raises:
         ChainBroken: As `Chain.add`.
     """
-    chain, findings = Chain(CHANNEL, "fl"), []
+    chain, findings = Chain(CHANNEL, CONTRACT), []
     try:
         for number, data in enumerate(blocks):
             findings += chain.add(number, data)

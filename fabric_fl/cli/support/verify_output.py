@@ -6,6 +6,7 @@ import dataclasses
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
+from fabric_fl._text import count_of
 from fabric_fl.reporting.caveat import NOT_PROVEN
 
 if TYPE_CHECKING:
@@ -73,7 +74,7 @@ def _detail_rows(verification: Verification) -> Iterator[Row]:
         yield f"round {other.number}", "", "", other.summary
         yield from map(_dissent_row, other.remarks)
     for (chaincode, why), count in verification.unjudged.items():
-        yield "not judged", f"{count} tx", "", f"who endorsed {chaincode}: {why}"
+        yield "not judged", f"{count} tx", "", f"calls of {chaincode}: {why}"
     if verification.tip:
         for digest in verification.about["missing"]:
             yield "missing", digest[:16], "", "no store had this blob when the file was made"
@@ -117,6 +118,8 @@ def _verdict_scope(verification: Verification, compare: bool) -> str:
     ]
     if verification.holds and not verification.has_ended:
         clauses.append("the task had not ended, so its later rounds and payments are not covered")
+    if unjudged := sum(verification.unjudged.values()):
+        clauses.append(f"the audit did not judge {count_of(unjudged, 'transaction')} of other applications")
     if compare:
         clauses.append("compare the roots above with those that you know")
     if not verification.holds:

@@ -17,7 +17,7 @@ from devnet_transactions import Layers, code_of, setting, signed, spoiled, writi
 from fabric_protos.common import common_pb2
 from fabric_protos.ledger.rwset import rwset_pb2
 from fabric_protos.msp import msp_config_pb2
-from fabric_protos.peer import policy_pb2, proposal_pb2, transaction_pb2
+from fabric_protos.peer import collection_pb2, policy_pb2, proposal_pb2, transaction_pb2
 
 from hlf import policydsl
 from hlf.channel.channelconfig import ChannelConfig
@@ -378,3 +378,19 @@ def test_an_organisation_without_node_ous_has_members_and_listed_administrators(
         for who in (ORG1.client, ORG1.admin, ORG1.node, ORG2.node)
     ]
     assert roles == [["member", "admin"], ["member"], ["member"], []]
+
+
+def test_private_data_are_endorsed_by_the_collections_policy_or_else_the_chaincodes(trial: LedgerOnTrial) -> None:
+    org1, org2, org3, _ = (each.node for each in organizations())
+    package = collection_pb2.CollectionConfigPackage()
+    package.config.add().static_collection_config.name = "orders"
+    own = package.config.add().static_collection_config
+    own.name = "own"
+    own.endorsement_policy.signature_policy.CopyFrom(policydsl.parse("OR('Org3MSP.peer')"))
+    assert trial.commit(define(ChaincodeDefinition("trade", "1", collections=package.SerializeToString()))) == [0]
+
+    for collection, expected in {"orders": [True, False], "own": [False, True], "unknown": [False, False]}.items():
+        results = RWSetBuilder()
+        results.add_private_write("trade", collection, "k", b"v")
+        signed = (endorsed(results.serialize(), chaincode="trade", endorsers=by) for by in ([org1, org2], [org3]))
+        assert [code == Code.VALID for code in trial.commit(*signed)] == expected

@@ -14,14 +14,14 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
-from devnet_ledgers import CHAINCODE, CHANNEL, organizations
+from devnet_ledgers import CHANNEL, organizations
 from exported_blocks import block_file
 from fabric_protos.common import common_pb2, configtx_pb2, configuration_pb2, policies_pb2
 from fabric_protos.msp import msp_config_pb2, msp_principal_pb2
 from fabric_protos.peer import policy_pb2
 from hypothesis import given
 from hypothesis import strategies as st
-from signed_chains import SignedChain, judged, writing
+from signed_chains import CONTRACT, SignedChain, calling, judged, writing
 from soaking import fuzz
 
 from fabric_fl.audit import Finding, Verification, archive, verify
@@ -105,12 +105,12 @@ def places(chain: SignedChain) -> list[tuple[str, str | None, str]]:
 
 
 def test_admitted_member_can_sign_only_after_its_admission(chain: SignedChain) -> None:
-    assert chain.add(writing("early", org4().client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
+    assert chain.add(calling("early", org4().client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
     since = chain.height
     chain.configure(admit(org4()))
-    assert chain.add(writing("late", org4().client, (org4().node, *PEERS))) == ["VALID"]
+    assert chain.add(calling("late", org4().client, (org4().node, *PEERS))) == ["VALID"]
     # three of four are the majority now
-    assert chain.add(writing("few", org4().client, PEERS)) == ["ENDORSEMENT_POLICY_FAILURE"]
+    assert chain.add(calling("few", org4().client, PEERS)) == ["ENDORSEMENT_POLICY_FAILURE"]
 
     judge, findings = judged(chain.blocks)
 
@@ -121,34 +121,34 @@ def test_admitted_member_can_sign_only_after_its_admission(chain: SignedChain) -
 
 
 def test_transaction_flagged_valid_before_its_creators_admission_is_a_finding(chain: SignedChain) -> None:
-    chain.add(writing("early", org4().client, PEERS), flags=[0])
+    chain.add(calling("early", org4().client, PEERS), flags=[0])
     chain.configure(admit(org4()))
 
     assert places(chain)[0] == ("flags", "Org4MSP", "block 2, transaction 0")
 
 
 def test_dismissed_members_earlier_transactions_stay_valid_and_later_ones_are_not(chain: SignedChain) -> None:
-    assert chain.add(writing("early", ORG3.client, (ORG1.node, ORG3.node))) == ["VALID"]
+    assert chain.add(calling("early", ORG3.client, (ORG1.node, ORG3.node))) == ["VALID"]
     chain.configure(configupdate.dismiss("Org3MSP"))
-    assert chain.add(writing("late", ORG3.client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
-    assert chain.add(writing("other", ORG1.client, (ORG1.node, ORG3.node))) == ["ENDORSEMENT_POLICY_FAILURE"]
+    assert chain.add(calling("late", ORG3.client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
+    assert chain.add(calling("other", ORG1.client, (ORG1.node, ORG3.node))) == ["ENDORSEMENT_POLICY_FAILURE"]
     assert places(chain) == []
 
     at = chain.height
-    chain.add(writing("later", ORG3.client, PEERS), flags=[0])
+    chain.add(calling("later", ORG3.client, PEERS), flags=[0])
     assert places(chain)[0] == ("flags", "Org3MSP", f"block {at}, transaction 0")
 
 
 def test_revoked_identitys_earlier_transactions_stay_valid_and_later_ones_are_not(chain: SignedChain) -> None:
     leaver = member(ORG1.ca)
-    assert chain.add(writing("early", leaver, PEERS)) == ["VALID"]
+    assert chain.add(calling("early", leaver, PEERS)) == ["VALID"]
     chain.configure(configupdate.revoke("Org1MSP", revoked(leaver)), [ORG1.admin])
-    assert chain.add(writing("late", leaver, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
-    assert chain.add(writing("mine", ORG1.client, PEERS)) == ["VALID"]
+    assert chain.add(calling("late", leaver, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
+    assert chain.add(calling("mine", ORG1.client, PEERS)) == ["VALID"]
     assert places(chain) == []
 
     at = chain.height
-    chain.add(writing("later", leaver, PEERS), flags=[0])
+    chain.add(calling("later", leaver, PEERS), flags=[0])
     assert places(chain)[0] == ("flags", "Org1MSP", f"block {at}, transaction 0")
 
 
@@ -179,27 +179,27 @@ def test_unknown_endorsers_are_ignored_if_the_others_satisfy_the_policy(chain: S
     chain.configure(configupdate.dismiss("Org3MSP"))
     unreadable = SigningIdentity(Identity("Org2MSP", b"no certificate"), ORG2.node.private_key)
     assert chain.add(
-        writing("on its way", ORG1.client, (ORG3.node, *PEERS)),
-        writing("unreadable", ORG1.client, (*PEERS, unreadable)),
-        writing("forged", ORG1.client, (*PEERS, SigningIdentity(ORG2.admin.identity, ORG1.node.private_key))),
+        calling("on its way", ORG1.client, (ORG3.node, *PEERS)),
+        calling("unreadable", ORG1.client, (*PEERS, unreadable)),
+        calling("forged", ORG1.client, (*PEERS, SigningIdentity(ORG2.admin.identity, ORG1.node.private_key))),
     ) == ["VALID", "VALID", "VALID"]
     assert places(chain) == []
 
     at = chain.height
-    chain.add(writing("too few", ORG1.client, (ORG3.node, ORG1.node, unreadable)), flags=[0])
+    chain.add(calling("too few", ORG1.client, (ORG3.node, ORG1.node, unreadable)), flags=[0])
     assert places(chain)[0] == ("flags", "Org1MSP", f"block {at}, transaction 0")
 
 
 def test_members_with_ed25519_certificates_are_judged_as_fabric_3_does(chain: SignedChain) -> None:
     peer, client = (Ed25519Identity.issued_by(ORG3, role) for role in ("peer", "client"))
-    assert chain.add(writing("endorsed", ORG1.client, (ORG1.node, peer))) == ["VALID"]
-    assert chain.add(writing("sent", client, PEERS)) == ["VALID"]
+    assert chain.add(calling("endorsed", ORG1.client, (ORG1.node, peer))) == ["VALID"]
+    assert chain.add(calling("sent", client, PEERS)) == ["VALID"]
     assert places(chain) == []
 
     forged = SigningIdentity(peer.identity, ORG1.node.private_key)
-    assert chain.add(writing("forged", ORG1.client, (ORG1.node, forged))) == ["ENDORSEMENT_POLICY_FAILURE"]
+    assert chain.add(calling("forged", ORG1.client, (ORG1.node, forged))) == ["ENDORSEMENT_POLICY_FAILURE"]
     chain.configure(lacking_capabilities)
-    assert chain.add(writing("older", client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
+    assert chain.add(calling("older", client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
 
 
 def lacking_capabilities(config: configtx_pb2.Config) -> None:
@@ -210,22 +210,22 @@ def lacking_capabilities(config: configtx_pb2.Config) -> None:
 
 def test_a_revoked_endorser_counts_no_more(chain: SignedChain) -> None:
     peer = member(ORG1.ca, "peer")
-    assert chain.add(writing("early", ORG2.client, (peer, ORG2.node))) == ["VALID"]
+    assert chain.add(calling("early", ORG2.client, (peer, ORG2.node))) == ["VALID"]
     chain.configure(configupdate.revoke("Org1MSP", revoked(peer)), [ORG1.admin])
-    assert chain.add(writing("late", ORG2.client, (peer, ORG2.node))) == ["ENDORSEMENT_POLICY_FAILURE"]
+    assert chain.add(calling("late", ORG2.client, (peer, ORG2.node))) == ["ENDORSEMENT_POLICY_FAILURE"]
     assert places(chain) == []
 
 
 def test_renewed_root_is_valid_beside_the_old_one_and_after_its_removal(chain: SignedChain) -> None:
     renewed = CertificateAuthority.create("ca2.org1", "org1")
     newcomer = member(renewed)
-    assert chain.add(writing("early", newcomer, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
+    assert chain.add(calling("early", newcomer, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
     both = chain.height
     chain.configure(roots("Org1MSP", ORG1.ca, renewed), [ORG1.admin])
-    assert chain.add(writing("new", newcomer, PEERS), writing("old", ORG1.client, PEERS)) == ["VALID", "VALID"]
+    assert chain.add(calling("new", newcomer, PEERS), calling("old", ORG1.client, PEERS)) == ["VALID", "VALID"]
     chain.configure(roots("Org1MSP", renewed), [ORG1.admin])
-    assert chain.add(writing("late", ORG1.client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
-    assert chain.add(writing("newer", newcomer, (member(renewed, "peer"), ORG2.node))) == ["VALID"]
+    assert chain.add(calling("late", ORG1.client, PEERS)) == ["BAD_CREATOR_SIGNATURE"]
+    assert chain.add(calling("newer", newcomer, (member(renewed, "peer"), ORG2.node))) == ["VALID"]
 
     judge, findings = judged(chain.blocks)
 
@@ -251,7 +251,7 @@ def test_every_root_that_ever_counted_has_to_be_one_that_the_reader_trusts(chain
     files = block_file(chain.blocks)
     about = {
         "blobs": False,
-        "chaincode": CHAINCODE,
+        "chaincode": CONTRACT,
         "channel": CHANNEL,
         "height": chain.height,
         "missing": [],
@@ -297,16 +297,16 @@ def test_every_root_that_ever_counted_has_to_be_one_that_the_reader_trusts(chain
 def test_each_transaction_is_validated_against_the_chaincode_definition_of_its_time(chain: SignedChain) -> None:
     everybody = policydsl.parse("AND('Org1MSP.peer', 'Org2MSP.peer', 'Org3MSP.peer')")
     policy = policy_pb2.ApplicationPolicy(signature_policy=everybody).SerializeToString()
-    assert chain.add(writing("early", ORG1.client, PEERS)) == ["VALID"]
-    chain.define(ChaincodeDefinition(CHAINCODE, "2.0", sequence=2, validation_parameter=policy))
-    assert chain.add(writing("few", ORG1.client, PEERS, "2.0")) == ["ENDORSEMENT_POLICY_FAILURE"]
-    assert chain.add(writing("late", ORG1.client, (*PEERS, ORG3.node), "2.0")) == ["VALID"]
+    assert chain.add(calling("early", ORG1.client, PEERS)) == ["VALID"]
+    chain.define(ChaincodeDefinition(CONTRACT, "2.0", sequence=2, validation_parameter=policy))
+    assert chain.add(calling("few", ORG1.client, PEERS, "2.0")) == ["ENDORSEMENT_POLICY_FAILURE"]
+    assert chain.add(calling("late", ORG1.client, (*PEERS, ORG3.node), "2.0")) == ["VALID"]
     assert places(chain) == []
 
 
 def test_expired_certificate_is_a_finding_although_peers_accept_its_transaction(chain: SignedChain) -> None:
     ended = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
-    assert chain.add(writing("late", member(ORG1.ca, ended=ended), PEERS)) == ["VALID"]
+    assert chain.add(calling("late", member(ORG1.ca, ended=ended), PEERS)) == ["VALID"]
     assert places(chain) == [("certificate", "Org1MSP", "block 2, transaction 0")]
 
 
@@ -332,6 +332,27 @@ def smart_bft(consenters: dict[int, SigningIdentity], needed: int) -> configupda
     return change
 
 
+def test_the_channels_copy_of_a_consenters_certificate_may_expire(chain: SignedChain) -> None:
+    ended = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
+    consenters = {1: member(ORDERER.ca, "orderer", ended=ended, msp_id="OrdererMSP")}
+    chain.configure(smart_bft(consenters, 1))
+    chain.consenters = consenters
+    chain.add(calling("late", ORG1.client, PEERS))
+
+    assert places(chain) == []
+
+
+@pytest.mark.parametrize(("transaction", "count"), [(calling, 1), (writing, 0)])
+def test_only_judged_transactions_date_a_raft_orderers_certificate(chain: SignedChain, transaction, count) -> None:
+    ended = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
+    chain.add(transaction("late", ORG1.client, PEERS))
+    block = common_pb2.Block.FromString(chain.blocks[-1])
+    sign_block(block, member(ORDERER.ca, "orderer", ended=ended, msp_id="OrdererMSP"), last_config=0)
+    chain.blocks[-1] = block.SerializeToString()
+
+    assert places(chain) == [("certificate", "OrdererMSP", "block 2")] * count
+
+
 def orderers(*numbers: int) -> dict[int, SigningIdentity]:
     return {number: member(ORDERER.ca, "orderer", msp_id="OrdererMSP") for number in numbers}
 
@@ -340,14 +361,14 @@ def test_blocks_of_smart_bft_orderers_need_as_many_of_them_as_the_channel_says(c
     four = orderers(1, 2, 3, 4)
     chain.configure(smart_bft(four, needed=3))
     chain.consenters = {number: four[number] for number in (1, 2, 4)}
-    assert chain.add(writing("one", ORG1.client, PEERS)) == ["VALID"]
+    assert chain.add(calling("one", ORG1.client, PEERS)) == ["VALID"]
     chain.consenters |= orderers(9)  # what somebody else signed says nothing
-    assert chain.add(writing("two", ORG1.client, PEERS)) == ["VALID"]
+    assert chain.add(calling("two", ORG1.client, PEERS)) == ["VALID"]
     assert places(chain) == []
 
     at = chain.height
     chain.consenters = {1: four[1], 2: four[2], 4: four[3]}  # one signs in another's name
-    chain.add(writing("three", ORG1.client, PEERS))
+    chain.add(calling("three", ORG1.client, PEERS))
     assert places(chain) == [("orderer", None, f"block {at}")]
 
 
@@ -356,7 +377,7 @@ def test_too_few_smart_bft_orderers_make_no_block(chain: SignedChain) -> None:
     chain.configure(smart_bft(four, needed=3))
     at = chain.height
     chain.consenters = {number: four[number] for number in (1, 2)}
-    chain.add(writing("one", ORG1.client, PEERS))
+    chain.add(calling("one", ORG1.client, PEERS))
     assert places(chain) == [("orderer", None, f"block {at}")]
 
 
@@ -375,10 +396,10 @@ REFUSED: dict[str, dict[str, object]] = {
 
 @pytest.mark.parametrize("lie", REFUSED.values(), ids=REFUSED)
 def test_unauthorised_configuration_block_breaks_the_chain(chain: SignedChain, lie: dict[str, object]) -> None:
-    chain.add(writing("early", ORG1.client, PEERS))
+    chain.add(calling("early", ORG1.client, PEERS))
     at = chain.height
     chain.configure(admit(org4()), **lie)
-    chain.add(writing("late", org4().client, PEERS), flags=[0])
+    chain.add(calling("late", org4().client, PEERS), flags=[0])
 
     with pytest.raises(ChainBroken) as broken:
         judged(chain.blocks)

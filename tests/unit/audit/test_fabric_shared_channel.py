@@ -1,165 +1,237 @@
-"""Other applications' transactions: private data collections, and keys with endorsement policies of their own.
+"""Audits of a channel that other applications use too. They can neither spoil a verdict nor change our records."""
 
-What is expected is written from Fabric's validator for the capability V2_0.
-"""
-
-from __future__ import annotations
-
-import hashlib
-from collections.abc import Iterator
+import lzma
+import random
 from contextlib import closing
+from pathlib import Path
 
 import pytest
-from devnet_ledgers import CHANNEL, LedgerOnTrial, define, endorsed, organizations
-from devnet_transactions import Code, writing
-from fabric_protos.ledger.rwset import rwset_pb2
-from fabric_protos.ledger.rwset.kvrwset import kv_rwset_pb2
-from fabric_protos.peer import collection_pb2, policy_pb2
+from click.testing import CliRunner
+from devnet_ledgers import CHAINCODE, CHANNEL, endorsed, organizations
+from exported_blocks import blocks_of
+from fabric_protos.common import common_pb2
+from fabric_protos.msp import msp_config_pb2
+from forged_transactions import Transaction
+from signed_chains import CONTRACT, Code, SignedChain, judged, writing
+from soaking import times
 
 from fabric_fl.audit.chain import Chain
-from hlf import policydsl
+from fabric_fl.audit.rebuilt_state import SnapshotState
+from fabric_fl.cli import main
+from fl_chaincode import dispatch
+from fl_chaincode.caller import Caller
+from hlf.authority import subject_name
+from hlf.certificates import certificate_pem
 from hlf.channel.lifecycle_tx import ChaincodeDefinition
-from hlf.ledger.rwset import RWSetBuilder
+from hlf.identity import Identity, SigningIdentity
+from hlf.ledger.kvledger import KVLedger
+from hlf.ledger.rwset import Height, RWSetBuilder
+from hlf.protoutil import TRANSACTIONS_FILTER, unpack_envelope
 
-ORG1, ORG2, ORG3, _ = (organization.node for organization in organizations())
-ONLY_3 = policydsl.parse("OR('Org3MSP.peer')")
-ORDERS = collection_pb2.StaticCollectionConfig(
-    name="orders",
-    member_orgs_policy=collection_pb2.CollectionPolicyConfig(signature_policy=policydsl.parse("OR('Org1MSP.member')")),
+ORG1, ORG2, ORG3, _ = organizations()
+PEERS = (ORG1.node, ORG2.node)
+NONCE = b"n" * 24
+CERTIFICATE = ORG1.ca.issue(
+    ORG1.client.identity.public_key, subject_name("fl", ("client",)), attributes={"fl.roles": "admin"}
 )
+CLIENT = SigningIdentity(Identity("Org1MSP", certificate_pem(CERTIFICATE)), ORG1.client.private_key)
+INIT = ("consortium:Init",)
 
 
 @pytest.fixture
-def trial() -> Iterator[LedgerOnTrial]:
-    opened = LedgerOnTrial.open()
-    own = collection_pb2.StaticCollectionConfig()
-    own.CopyFrom(ORDERS)
-    own.name = "own"
-    own.endorsement_policy.CopyFrom(policy_pb2.ApplicationPolicy(signature_policy=ONLY_3))
-    config = [collection_pb2.CollectionConfig(static_collection_config=collection) for collection in (ORDERS, own)]
-    package = collection_pb2.CollectionConfigPackage(config=config).SerializeToString()
-    assert opened.commit(define(ChaincodeDefinition("assets", "1", collections=package))) == [0]
-    yield opened
-    opened.close()
+def chain():
+    with closing(SignedChain()) as made:
+        yield made
 
 
-def private(collection: str) -> bytes:
-    builder = RWSetBuilder()
-    builder.add_private_write("assets", collection, "k", b"v")
-    return builder.serialize()
+@pytest.fixture(scope="module")
+def bank_export(tmp_path_factory):
+    """The export of a peer with CouchDB, as tests/integration/test_existing_channel_fabric.py makes it."""
+    path = tmp_path_factory.mktemp("banks") / "sick.tar"
+    path.write_bytes(lzma.decompress((Path(__file__).parents[2] / "vectors/bank_network.tar.xz").read_bytes()))
+    return path
 
 
-def public(value: bytes | None = None, policy: bytes | None = None, read: tuple[int, int] | None = None) -> bytes:
-    """Write the key `k`, its policy (b"" takes it away) or both, perhaps after reading it in a version."""
-    entry = kv_rwset_pb2.KVMetadataEntry(name="VALIDATION_PARAMETER", value=policy or b"")
-    kv = kv_rwset_pb2.KVRWSet(
-        reads=[kv_rwset_pb2.KVRead(key="k", version=kv_rwset_pb2.Version(block_num=read[0], tx_num=read[1]))]
-        if read
-        else [],
-        writes=[] if value is None else [kv_rwset_pb2.KVWrite(key="k", value=value, is_delete=not value)],
-        metadata_writes=[]
-        if policy is None
-        else [kv_rwset_pb2.KVMetadataWrite(key="k", entries=[entry] if policy else [])],
-    )
-    part = rwset_pb2.NsReadWriteSet(namespace="assets", rwset=kv.SerializeToString())
-    return rwset_pb2.TxReadWriteSet(ns_rwset=[part]).SerializeToString()
+def records(ledger):
+    with ledger.snapshot() as snapshot:
+        return dict(snapshot.range(CONTRACT, "", ""))
 
 
-def committed(trial: LedgerOnTrial, *transactions: tuple[bytes, list]) -> list[str]:
-    codes = trial.commit(*(endorsed(results, chaincode="assets", endorsers=by) for results, by in transactions))
-    return [Code.Name(code) for code in codes]
+def audited(blocks):
+    """Return the findings, the contract's records, and the number of unjudged transactions."""
+    chain, findings = judged(blocks)
+    with closing(chain):
+        return findings, records(chain.ledger), chain.unjudged.total()
 
 
-def test_private_data_are_endorsed_by_the_collection_s_policy_or_else_the_chaincode_s(trial: LedgerOnTrial) -> None:
-    assert committed(trial, (private("orders"), [ORG1, ORG2])) == ["VALID"]
-    assert committed(trial, (private("orders"), [ORG3])) == ["ENDORSEMENT_POLICY_FAILURE"]
-    assert committed(trial, (private("own"), [ORG3])) == ["VALID"]
-    assert committed(trial, (private("own"), [ORG1, ORG2])) == ["ENDORSEMENT_POLICY_FAILURE"]
-    assert committed(trial, (private("unknown"), [ORG1, ORG2])) == ["ENDORSEMENT_POLICY_FAILURE"]
+def initialising(chain, *, also_reads=None, chaincode=CONTRACT, creator=CLIENT, **options):
+    """Return a transaction that sets up the consortium, which the chain lacks so far."""
+    results = RWSetBuilder()
+    with chain.ledger.snapshot() as snapshot:
+        state = SnapshotState(snapshot, CONTRACT)
+        dispatch(state, Caller.from_creator(CLIENT.serialize()), *INIT, (), ("Org1MSP", "Org2MSP", "Org3MSP"))
+    for key in state.reads:
+        results.add_read(CONTRACT, key, None)
+    for key, value in state.writes.items():
+        results.add_write(CONTRACT, key, value)
+    if also_reads:
+        results.add_read(*also_reads)
+    return endorsed(results.serialize(), chaincode=chaincode, args=INIT, creator=creator, **options)
 
 
-def test_a_key_with_a_policy_of_its_own_is_written_under_it(trial: LedgerOnTrial) -> None:
-    policy = ONLY_3.SerializeToString()
-    assert committed(trial, (public(b"1", policy), [ORG1, ORG2])) == ["VALID"]
-    assert committed(trial, (public(b"2"), [ORG1, ORG2])) == ["ENDORSEMENT_POLICY_FAILURE"]
-    assert committed(trial, (public(b"2"), [ORG3])) == ["VALID"]
-    assert committed(trial, (public(policy=b""), [ORG1, ORG2])) == ["ENDORSEMENT_POLICY_FAILURE"]
-    assert committed(trial, (public(policy=b""), [ORG3])) == ["VALID"]
-    assert committed(trial, (public(b"3"), [ORG1, ORG2])) == ["VALID"]
+def foreign(*, reads=None, creator=CLIENT, **options):
+    results = RWSetBuilder()
+    results.add_write(CHAINCODE, "k", b"v")
+    if reads:
+        results.add_read(*reads)
+    return endorsed(results.serialize(), creator=creator, **options)
 
 
-def test_a_deleted_key_s_policy_is_gone(trial: LedgerOnTrial) -> None:
-    committed(trial, (public(b"1", ONLY_3.SerializeToString()), [ORG1, ORG2]))
-    assert committed(trial, (public(b""), [ORG3])) == ["VALID"]
-    assert committed(trial, (public(b"2"), [ORG1, ORG2])) == ["VALID"]
+def test_an_export_of_banks_with_another_application_holds(bank_export):
+    done = CliRunner().invoke(main, ["audit", "verify", str(bank_export)])
+
+    verdict = done.stdout.splitlines()[-1]
+    assert (done.exit_code, verdict.split()[0]) == (0, "holds")
+    # The insurer's application has four approvals, a definition and six calls.
+    assert "4 of 4 committed rounds were recomputed; the audit did not judge 11 transactions of other" in verdict
 
 
-def test_key_cannot_be_written_in_the_block_that_sets_its_policy(trial: LedgerOnTrial) -> None:
-    policy = ONLY_3.SerializeToString()
-    codes = committed(trial, (public(b"1", policy), [ORG1, ORG2]), (public(b"2"), [ORG1, ORG2, ORG3]))
-    assert codes == ["VALID", "ENDORSEMENT_POLICY_FAILURE"]
-    codes = committed(trial, (public(policy=b""), [ORG1]), (public(b"2"), [ORG3]))  # the first changes nothing
-    assert codes == ["ENDORSEMENT_POLICY_FAILURE", "VALID"]
+def test_in_that_export_the_other_applications_flags_change_nothing(bank_export):
+    with closing(Chain("banks", CONTRACT)) as chain, closing(KVLedger.open(None, "banks")) as peer:
+        for number, data in enumerate(blocks_of(bank_export)):
+            block = common_pb2.Block.FromString(data)
+            flags = block.metadata.metadata[TRANSACTIONS_FILTER] or b"\0"
+            peer.commit(common_pb2.Block.FromString(data), flags)
+            block.metadata.metadata[TRANSACTIONS_FILTER] = bytes(
+                Code.MVCC_READ_CONFLICT if b"claims" in unpack_envelope(envelope).channel_header.extension else flag
+                for envelope, flag in zip(block.data.data, flags, strict=True)
+            )
+            assert chain.add(number, block.SerializeToString()) == []
+        assert records(chain.ledger) == records(peer) != {}
 
 
-def test_setting_a_policy_bumps_the_keys_version_but_creates_no_key(trial: LedgerOnTrial) -> None:
-    policy = ONLY_3.SerializeToString()
-    committed(trial, (public(policy=policy), [ORG1, ORG2]))
-    with trial.ledger.snapshot() as state:
-        assert state.get("assets", "k") is None
-    height = trial.ledger.height
-    committed(trial, (public(b"1"), [ORG1, ORG2]))
-    committed(trial, (public(policy=policy), [ORG1, ORG2]))
-    assert committed(trial, (public(b"2", read=(height, 0)), [ORG3])) == ["MVCC_READ_CONFLICT"]
-    assert committed(trial, (public(b"2", read=(height + 1, 0)), [ORG3])) == ["VALID"]
+def drawn_transaction(chain, draw):
+    """Return one of ours or a foreign one. Some share an ID, lack endorsements, or use the other's keys."""
+    options = {"nonce": draw.choice([NONCE, None]), "endorsers": draw.choice([PEERS, PEERS, PEERS[:1]])}
+    foreign_key = (CHAINCODE, "k", draw.choice([None, Height(2, 0)]))
+    if draw.random() < 0.5:
+        return foreign(reads=draw.choice([None, foreign_key, (CONTRACT, "consortium", None)]), **options)
+    called = draw.choice([CONTRACT] * 5 + [CHAINCODE])
+    return initialising(chain, also_reads=draw.choice([None, None, foreign_key]), chaincode=called, **options)
 
 
-def test_rebuilt_state_keeps_private_data_and_key_policies(trial: LedgerOnTrial) -> None:
-    committed(trial, (public(b"1", ONLY_3.SerializeToString()), [ORG1, ORG2]), (private("orders"), [ORG1, ORG2]))
-    before = trial.ledger.state_hash()
-    trial.ledger.rebuild_state()
-    assert trial.ledger.state_hash() == before
-    assert committed(trial, (public(b"2"), [ORG1, ORG2])) == ["ENDORSEMENT_POLICY_FAILURE"]
+def with_drawn_flags(blocks, draw):
+    """Return the blocks of an exporter that changes flags, and then makes read conflicts and commit hashes fit."""
+    wrong = [Code.VALID, Code.VALID, Code.ENDORSEMENT_POLICY_FAILURE, Code.DUPLICATE_TXID, Code.MVCC_READ_CONFLICT, 77]
+    with closing(KVLedger.open(None, CHANNEL)) as ledger:
+        for block in map(common_pb2.Block.FromString, blocks):
+            flags = block.metadata.metadata[TRANSACTIONS_FILTER]
+            if block.header.number > 1:
+                flags = [draw.choice(wrong) if draw.random() < 0.5 else flag for flag in flags]
+            yield ledger.commit(block, flags).data
 
 
-def test_private_keys_have_policies_too(trial: LedgerOnTrial) -> None:
-    key = hashlib.sha256(b"k").digest()
-    entry = kv_rwset_pb2.KVMetadataEntry(name="VALIDATION_PARAMETER", value=ONLY_3.SerializeToString())
-    results = rwset_pb2.TxReadWriteSet.FromString(private("orders"))
-    collection = results.ns_rwset[0].collection_hashed_rwset[0]
-    hashed = kv_rwset_pb2.HashedRWSet.FromString(collection.hashed_rwset)
-    hashed.metadata_writes.append(kv_rwset_pb2.KVMetadataWriteHash(key_hash=key, entries=[entry]))
-    collection.hashed_rwset = hashed.SerializeToString()
-    assert committed(trial, (results.SerializeToString(), [ORG1, ORG2])) == ["VALID"]
-    assert committed(trial, (private("orders"), [ORG1, ORG2])) == ["ENDORSEMENT_POLICY_FAILURE"]
-    assert committed(trial, (private("orders"), [ORG3])) == ["VALID"]
+@pytest.mark.soak
+def test_whatever_the_flags_the_verdict_fails_or_the_records_are_true(record_property):
+    draw, held, count = random.Random(1), 0, times(30, 1500)
+    for _ in range(count):
+        with closing(SignedChain()) as chain:  # Like a peer, it validates every application's transactions.
+            transactions, cut = [drawn_transaction(chain, draw) for _ in range(3)], draw.randrange(3)
+            for block in filter(None, (transactions[:cut], transactions[cut:])):
+                chain.add(*block)
+            for _ in range(5):
+                forged = list(with_drawn_flags(chain.blocks, draw))
+                findings, rebuilt, _ = audited(forged)
+                assert findings or rebuilt == records(chain.ledger)
+                held += bool(rebuilt and forged != chain.blocks and not findings)
+    assert held
+    record_property("count", 5 * count)
 
 
-def audited(trial: LedgerOnTrial) -> tuple[list[str], dict[tuple[str, str], int]]:
-    """What `audit verify` finds in the channel's blocks, and what it leaves to the peers."""
-    with closing(Chain(CHANNEL, "fl")) as chain:
-        blocks = (trial.ledger.block(number).SerializeToString() for number in range(trial.ledger.height))
-        findings = [str(finding) for number, block in enumerate(blocks) for finding in chain.add(number, block)]
-        return findings, dict(chain.unjudged)
+DEPENDENT = {
+    "it reads or writes keys of asset": {"also_reads": (CHAINCODE, "k", None)},
+    "it is a call of asset": {"chaincode": CHAINCODE},
+    "its creator gave the same ID": {"nonce": NONCE},
+}
 
 
-def test_audit_accepts_private_data_and_key_policies(trial: LedgerOnTrial) -> None:
-    committed(trial, (public(b"1", ONLY_3.SerializeToString()), [ORG1, ORG2]), (private("orders"), [ORG1, ORG2]))
-    committed(trial, (public(b"2"), [ORG3]), (private("own"), [ORG1]))
-    assert audited(trial) == ([], {})
+@pytest.mark.parametrize("flag", [Code.VALID, Code.MVCC_READ_CONFLICT, Code.DUPLICATE_TXID])
+@pytest.mark.parametrize("reason", DEPENDENT)
+def test_a_write_of_our_records_that_depends_on_another_application_is_a_finding(chain, reason, flag):
+    transactions = foreign(nonce=NONCE), initialising(chain, **DEPENDENT[reason])
+    chain.add(*transactions, flags=[Code.ENDORSEMENT_POLICY_FAILURE, flag])
+
+    (finding,), *_ = audited(chain.blocks)
+
+    assert (finding.organisation, finding.where) == ("Org1MSP", "block 2, transaction 1")
+    assert reason in finding.message
 
 
-def test_audit_accepts_the_peers_verdict_for_a_validation_plugin_and_reports_it(trial: LedgerOnTrial) -> None:
-    assert trial.commit(define(ChaincodeDefinition("bonds", "1", validation_plugin="notary"))) == [0]
+def test_invalid_transactions_of_others_spoil_nothing(chain):
+    ours = initialising(chain)
+    same_id = Transaction.of(writing("k", ORG3.client, PEERS))
+    same_id.set_tx_id(unpack_envelope(ours).channel_header.tx_id)
+    unendorsed = initialising(chain, chaincode="unknown", endorsers=[ORG3.node])
+    malformed = common_pb2.Envelope(payload=b"\xff", signature=b"s")
+    codes = chain.add(same_id.put_together(ORG3.client), unendorsed, malformed, ours)
+    assert codes == ["BAD_PROPOSAL_TXID", "INVALID_CHAINCODE", "BAD_PAYLOAD", "VALID"]
 
-    def say(code: int, results: bytes) -> None:
-        """Commit what one organisation endorsed, as a peer with that plugin judges it."""
-        trial.ledger.commit(trial.block([endorsed(results, chaincode="bonds", endorsers=[ORG1])]), [code])
+    assert audited(chain.blocks) == ([], records(chain.ledger), 1)
 
-    say(Code.VALID, writing("k", "bonds"))
-    say(Code.ENDORSEMENT_POLICY_FAILURE, writing("k", "bonds"))
-    unjudged = {("bonds", "it has the validation plugin notary"): 2}
-    assert audited(trial) == ([], unjudged)
-    say(Code.VALID, writing("task/t1", "fl"))  # nobody's word counts for the contract's records
-    findings, _ = audited(trial)
-    assert "recorded as VALID, and is INVALID_CHAINCODE" in findings[0]
+
+def test_another_application_may_query_the_contract_and_have_a_validation_plugin(chain):
+    chain.define(ChaincodeDefinition(CHAINCODE, "2", sequence=2, validation_plugin="notary"))
+    chain.add(foreign(reads=(CONTRACT, "consortium", None), endorsers=[ORG3.node]), flags=[Code.VALID])
+
+    assert audited(chain.blocks) == ([], {}, 1)
+
+
+def test_a_transaction_cannot_be_hidden_by_joining_it_to_a_foreign_one(chain):
+    chain.add(initialising(chain), foreign())
+    block = common_pb2.Block.FromString(chain.blocks[-1])
+    block.data.data[:] = [b"".join(block.data.data)]  # The block's hash stays the same.
+    block.metadata.metadata[TRANSACTIONS_FILTER] = b"\0"
+
+    (finding,), *_ = audited([*chain.blocks[:-1], block.SerializeToString()])
+
+    assert (finding.what, finding.where) == ("chain", "block 2")
+
+
+@pytest.mark.parametrize(
+    ("name", "is_legacy", "places", "unjudged"),
+    [("old", True, [], 3), (CONTRACT, False, [], 1), (CONTRACT, True, ["block 4, transaction 0"], 2)],
+)
+def test_only_the_contracts_definition_must_not_depend_on_fabric_1_4s(chain, name, is_legacy, places, unjudged):
+    legacy, approval, definition = RWSetBuilder(), RWSetBuilder(), RWSetBuilder()
+    approved = ("_lifecycle", "_implicit_org_Org1MSP", f"namespaces/metadata/{name}#2")
+    legacy.add_write("lscc", name if is_legacy else "other", b"v")
+    approval.add_read("lscc", name, Height(2, 0) if is_legacy else None)
+    approval.add_private_write(*approved, b"v")
+    definition.add_hashed_read(*approved, Height(3, 0))
+    definition.add_write("_lifecycle", f"namespaces/fields/{name}/Sequence", b"\x08\x02")
+    chain.add(endorsed(legacy.serialize(), chaincode="lscc"), flags=[Code.VALID])
+    for results in (approval, definition):
+        assert chain.add(endorsed(results.serialize(), chaincode="_lifecycle")) == ["VALID"]
+
+    findings, _, count = audited(chain.blocks)
+
+    assert ([finding.where for finding in findings], count) == (places, unjudged)
+
+
+def test_an_idemix_organisation_may_do_anything_but_write_our_records(chain):
+    def admit(config):
+        issuer = msp_config_pb2.IdemixMSPConfig(name="CustomersMSP", ipk=b"key", revocation_pk=b"key", epoch=1)
+        group = config.channel_group.groups["Application"].groups["Customers"]
+        value = msp_config_pb2.MSPConfig(type=1, config=issuer.SerializeToString())
+        group.values["MSP"].value = value.SerializeToString()
+        group.mod_policy = group.values["MSP"].mod_policy = "Admins"
+
+    chain.configure(admit)
+    customer = SigningIdentity(Identity("CustomersMSP", b"a pseudonym"), ORG3.client.private_key)
+    options = {"creator": customer, "endorsers": (*PEERS, ORG3.node)}
+    chain.add(foreign(**options), endorsed(b"", chaincode=CONTRACT, **options), flags=[Code.VALID] * 2)
+    assert audited(chain.blocks) == ([], {}, 2)
+
+    chain.add(initialising(chain, **options), flags=[Code.BAD_CREATOR_SIGNATURE])
+    (finding,), *_ = audited(chain.blocks)
+    assert "Idemix identity of CustomersMSP" in finding.message

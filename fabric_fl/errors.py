@@ -42,6 +42,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   ├── EventsError                  a stream of events ended
     │   │   └── BlockMissing             the peer does not have the block to begin with
     │   └── SubmitError                  perhaps not sent: submit the same transaction again
+    ├── HSMError                         a signing key in a hardware security module cannot be used
     ├── IdentityExists                   a key would be overwritten
     ├── JobError                         a job cannot be started or stopped from the web interface
     ├── JobRunningError                  another process takes part in the task from the same private folder

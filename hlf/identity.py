@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import datetime
 import json
-from collections.abc import Iterator
+import os
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, lru_cache
 from pathlib import Path
@@ -14,11 +15,12 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.utils import CryptographyDeprecationWarning
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import NameOID, PublicKeyAlgorithmOID
 from fabric_protos.msp import identities_pb2
 from google.protobuf.message import DecodeError
 
-from hlf import signing
+from hlf import hsm, signing
+from hlf.osutil.pip_hint import shell_command
 from hlf.osutil.textfile import as_pem, read_pem, read_text
 
 ATTRIBUTES_OID = x509.ObjectIdentifier("1.2.3.4.5.6.7.8.1")
@@ -37,11 +39,25 @@ CERTIFICATE_ERRORS = (
 
 NODE_OUS = ("client", "peer", "admin", "orderer")
 
+_KEY_KINDS = {
+    PublicKeyAlgorithmOID.EC_PUBLIC_KEY: "ECDSA",
+    PublicKeyAlgorithmOID.ED25519: "Ed25519",
+    PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5: "RSA",
+}
 _CACHE_SIZE, _MAX_CACHED_BYTES = 1024, 8192
 
 
 class InvalidIdentity(ValueError):  # noqa: N818 -- Fabric's own words for it
     """An identity that cannot be read, or that its MSP does not accept."""
+
+
+class UnusableKey(InvalidIdentity):
+    """An MSP folder's key cannot sign. `remedy` says what to do."""
+
+    def __init__(self, message: str, remedy: str = "") -> None:
+        super().__init__(message)
+        self.remedy = remedy
+        self.add_note(remedy)
 
 
 @dataclass(frozen=True)
@@ -179,25 +195,40 @@ class SigningIdentity:
     private_key: ec.EllipticCurvePrivateKey = field(repr=False, compare=False)
 
     @classmethod
-    def from_msp_dir(cls, path: str | Path, msp_id: str) -> SigningIdentity:
+    def from_msp_dir(
+        cls, path: str | Path, msp_id: str, *, environ: Mapping[str, str] | None = None
+    ) -> SigningIdentity:
         """Load an identity from an MSP folder: a certificate in `signcerts` and its private key in `keystore`.
+
+        If `keystore` lacks the key, it is looked for in the HSM that CORE_PEER_BCCSP_PKCS11_LIBRARY, _LABEL and _PIN
+        name, in `environ` or by default in the process's environment.
 
         Raises:
             InvalidIdentity: The directory lacks a certificate or its key.
+            HSMError: The HSM cannot be used, or lacks the key.
         """
         directory = Path(path)
         if not (directory / "signcerts").is_dir() and (directory / "msp" / "signcerts").is_dir():
             directory /= "msp"  # a user's folder, as cryptogen and fabric-ca-client make it
         keys = list(_ecdsa_private_keys_in_folder(directory / "keystore"))
-        identities = list(_identities_in_folder(directory / "signcerts", msp_id))
+        certified = list(_identities_in_folder(directory / "signcerts", msp_id))
+        if not certified:
+            raise InvalidIdentity(f"{directory / 'signcerts'} holds no certificate")
+        identities = [each for each in certified if _key_kind(each) == "ECDSA"]
+        if not identities:
+            raise UnusableKey(
+                f"the certificate in {directory / 'signcerts'} has an {_key_kind(certified[0])} key, and only ECDSA "
+                "keys can sign here",
+                "Enrol the identity again with an ECDSA key on P-256 or P-384, as `fabric-ca-client` does by default.",
+            )
         for identity in identities:
             for key in keys:
                 if key.public_key() == identity.public_key:
                     return cls(identity, key)
-        if not identities:
-            raise InvalidIdentity(f"{directory / 'signcerts'} holds no certificate")
-        owner = identities[0].common_name
-        raise InvalidIdentity(f"{directory / 'keystore'} holds no key for the certificate of {owner!r}")
+        environ = os.environ if environ is None else environ
+        if environ.get(hsm.LIBRARY):
+            return cls(identities[0], hsm.TokenKey(identities[0].ecdsa_key, environ, directory))
+        raise _missing_key_error(directory / "keystore", identities[0])
 
     @classmethod
     def from_wallet(cls, path: str | Path, label: str = "") -> SigningIdentity:
@@ -283,17 +314,35 @@ class SigningIdentity:
 
 
 def _identities_in_folder(directory: Path, msp_id: str) -> Iterator[Identity]:
-    """Yield an identity for each ECDSA certificate file in a folder, by file name, with expired certificates last."""
+    """Yield an identity for each certificate file in a folder, by file name, with expired certificates last."""
     certificates = []
     for file in _sorted_files_in_folder(directory):
         identity = Identity(msp_id, read_pem(file))
         try:
             end = identity.certificate.not_valid_after_utc
-            _ = identity.ecdsa_key
         except InvalidIdentity:
             continue  # another program's file
         certificates.append((end <= datetime.datetime.now(datetime.UTC), identity))
     yield from (identity for _, identity in sorted(certificates, key=lambda pair: pair[0]))
+
+
+def _key_kind(identity: Identity) -> str:
+    return _KEY_KINDS.get(identity.certificate.public_key_algorithm_oid, "unsupported")
+
+
+def _missing_key_error(keystore: Path, identity: Identity) -> UnusableKey:
+    in_hsm = f"For a key in an HSM, set {hsm.LIBRARY}, _LABEL and _PIN."
+    for file in _sorted_files_in_folder(keystore):
+        if b"ENCRYPTED" in read_pem(file):
+            command = shell_command(["openssl", "pkey", "-in", str(file), "-out", str(keystore / "decrypted_sk")])
+            return UnusableKey(
+                f"the key {file} is encrypted, and a passphrase cannot be given for it",
+                f"Decrypt it with `{command}`, or move it into an HSM. {in_hsm}",
+            )
+    return UnusableKey(
+        f"{keystore} holds no key for the certificate of {identity.common_name!r}",
+        f"Enrol the identity again, or put its key there. {in_hsm}",
+    )
 
 
 def _ecdsa_private_keys_in_folder(directory: Path) -> Iterator[ec.EllipticCurvePrivateKey]:

@@ -17,7 +17,7 @@ from types import MappingProxyType
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
-from hlf.identity import InvalidIdentity, SigningIdentity
+from hlf.identity import InvalidIdentity, SigningIdentity, UnusableKey
 from hlf.osutil.strictyaml import Field, load_json
 from hlf.profilefile import ProfileError, Section
 
@@ -273,7 +273,7 @@ class ConnectionProfile:
 
     @property
     def peer(self) -> Endpoint:
-        """The peer through which the organisation's clients reach the network.
+        """The organisation's first peer. `hlf.gateway.connect` and `query_own_peers` go on to its other `peers`.
 
         Raises:
             ProfileError: The profile has no readable entry for a peer of the organisation.
@@ -336,9 +336,15 @@ class ConnectionProfile:
         return participant
 
     def identity_files(self) -> list[tuple[Path, Path]]:
-        """Return each pair of a certificate file and a key file in the client's MSP folder, for TLS libraries."""
-        place = self._msp_folder("msp")
-        return list(product(sorted(place.glob("signcerts/*")), sorted(place.glob("keystore/*"))))
+        """Return each pair of a certificate file and a key file in the client's MSP folder, for TLS libraries.
+
+        They cannot use a key in an HSM, so the pairs of a second identity in `reader/msp` follow.
+        """
+        return [
+            pair
+            for place in (self._msp_folder("msp"), self.folder / "reader/msp")
+            for pair in product(sorted(place.glob("signcerts/*")), sorted(place.glob("keystore/*")))
+        ]
 
     def _no_entry_error(self, group: str, otherwise: str) -> ProfileError:
         """Return the error to raise when the connection profile has no usable peer or CA for the client's organisation.
@@ -361,11 +367,10 @@ class ConnectionProfile:
     def _read_identity(self, folder: str) -> SigningIdentity:
         try:
             return SigningIdentity.from_msp_dir(self._msp_folder(folder), self.msp_id)
+        except UnusableKey as error:
+            raise ProfileError(str(error), code=_NO_IDENTITY, remedy=error.remedy) from None
         except (InvalidIdentity, OSError) as error:
-            remedy = (
-                "Enrol the identity again, get the folder from the operator of the organisation's peer, or pass "
-                "`identity=SigningIdentity.from_msp_dir(…)` to `connect`."
-            )
+            remedy = "Enrol the identity again, or get the folder from the operator of the organisation's peer."
             raise ProfileError(str(error), code=_NO_IDENTITY, remedy=remedy) from error
 
 

@@ -18,7 +18,7 @@ from hlf.gateway.failover import FailoverChannel
 from hlf.gateway.gateway import Gateway
 from hlf.gateway.signable import Sign
 from hlf.gateway.timeouts import Timeouts
-from hlf.identity import Identity, InvalidIdentity, SigningIdentity
+from hlf.identity import Identity, InvalidIdentity, SigningIdentity, UnusableKey
 from hlf.osutil.textfile import read_pem
 from hlf.osutil.tunnel import grpc_options
 from hlf.profile import ConnectionProfile, Endpoint, ProfileError
@@ -90,13 +90,15 @@ def connect_from_environment(
         identity = SigningIdentity.from_msp_dir(
             _require_env_variable(environ, "CORE_PEER_MSPCONFIGPATH"),
             _require_env_variable(environ, "CORE_PEER_LOCALMSPID"),
+            environ=environ,
         )
         roots = client = None
         if _env_flag_is_true(environ, "CORE_PEER_TLS_ENABLED"):
             roots = _read_pem_named_by_variable(environ, "CORE_PEER_TLS_ROOTCERT_FILE")
             client = _client_certificate(environ)
     except (InvalidIdentity, OSError) as error:
-        raise ProfileError(f"CORE_PEER_*: {error}") from error
+        remedy = error.remedy if isinstance(error, UnusableKey) else None
+        raise ProfileError(f"CORE_PEER_*: {error}", remedy=remedy) from error
     address = _require_env_variable(environ, "CORE_PEER_ADDRESS")
     endpoint = Endpoint(address, address, roots, environ.get("CORE_PEER_TLS_SERVERHOSTOVERRIDE") or None, client)
     with _open_gateway([endpoint], identity, sign, timeouts) as gateway:

@@ -1,0 +1,184 @@
+"""Signing keys in a hardware security module (HSM): a PKCS#11 token, named by the variables that Fabric's `peer` reads.
+
+A process keeps one session for each key. Tokens lock after a few wrong PINs, and services are restarted
+automatically, so a rejected PIN is also noted in a file, which stops later processes from logging in.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import threading
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any, NoReturn, Self
+
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec, utils
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+from hlf import signing
+from hlf.errors import FabricError
+from hlf.osutil.pip_hint import package_command
+
+LIBRARY = "CORE_PEER_BCCSP_PKCS11_LIBRARY"
+_LABEL = "CORE_PEER_BCCSP_PKCS11_LABEL"
+_PIN = "CORE_PEER_BCCSP_PKCS11_PIN"
+_REJECTION_FILE = "pin-rejected"
+_PATIENCE_S = 60.0  # for a token that has answered before
+_PAUSE_S = 1.0
+
+_log = logging.getLogger(__name__)
+
+
+class HSMError(FabricError):
+    """A signing key in a hardware security module cannot be used."""
+
+    code = "FL-HSM"
+    remedy = "Check CORE_PEER_BCCSP_PKCS11_LIBRARY, _LABEL and _PIN, and that this machine can reach the token."
+
+
+@dataclass(frozen=True)
+class _Token:
+    """The settings with which to log in to a token."""
+
+    library: str
+    label: str
+    pin: str = field(repr=False)
+
+
+_lock = threading.Lock()  # python-pkcs11 initialises a library for one thread at a time.
+_handles: dict[tuple[_Token, bytes], Any] = {}  # By token and key ID. Each keeps its session open.
+_rejected: set[_Token] = set()
+
+
+class TokenKey(ec.EllipticCurvePrivateKey):
+    """A private key in a token, whose ID is the SHA-256 of its public point, as Fabric's tools store it. It only signs.
+
+    Args:
+        public: The public key.
+        environ: The variables that name the token.
+        folder: The identity's MSP folder, in which a rejected PIN is noted.
+
+    Raises:
+        HSMError: The token cannot be reached, rejects the PIN, or lacks the key.
+    """
+
+    def __init__(self, public: ec.EllipticCurvePublicKey, environ: Mapping[str, str], folder: Path) -> None:
+        for name in (LIBRARY, _LABEL, _PIN):
+            if not environ.get(name) or not environ[name].isprintable():
+                raise HSMError(f"{name} is not set, or has a character such as a line break")
+        if find_spec("pkcs11") is None:
+            remedy = f"Install the extra `hsm`, or run `{package_command('python-pkcs11')}`."
+            raise HSMError("a key in an HSM needs the package python-pkcs11", remedy=remedy)
+        self._public = public
+        self._id = hashlib.sha256(public.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)).digest()
+        self._token = _Token(environ[LIBRARY], environ[_LABEL], environ[_PIN])
+        self._rejection = folder / _REJECTION_FILE
+        self._sign_digest(hashlib.sha256().digest(), _PATIENCE_S if (self._token, self._id) in _handles else 0.0)
+
+    @property
+    def curve(self) -> ec.EllipticCurve:
+        """The key's curve."""
+        return self._public.curve
+
+    @property
+    def key_size(self) -> int:
+        """The key's size in bits."""
+        return self._public.key_size
+
+    def public_key(self) -> ec.EllipticCurvePublicKey:
+        """Return the public key."""
+        return self._public
+
+    def sign(
+        self, data: bytes | bytearray | memoryview, signature_algorithm: ec.EllipticCurveSignatureAlgorithm
+    ) -> bytes:
+        """Return an ECDSA signature in DER. Raise `HSMError` if the token stays out of reach for a minute."""
+        if not isinstance(signature_algorithm.algorithm, utils.Prehashed):
+            digest = hashes.Hash(signature_algorithm.algorithm)
+            digest.update(data)
+            data = digest.finalize()
+        return signing.to_fabric(self._sign_digest(bytes(data), _PATIENCE_S), self.curve)
+
+    def _refuse(self, *_: Any, **__: Any) -> NoReturn:
+        remedy = "Use the token's own tools to manage the key."
+        raise HSMError(f"the key in the token {self._token.label!r} can only sign", remedy=remedy)
+
+    exchange = private_bytes = private_numbers = _refuse
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, memo: dict[Any, Any]) -> Self:
+        return self
+
+    def _sign_digest(self, digest: bytes, patience_s: float) -> bytes:
+        """Return the token's signature, connecting again after each failure until the patience is used up."""
+        import pkcs11
+
+        deadline, pause = time.monotonic() + patience_s, 0.0
+        while True:
+            with _lock:
+                try:
+                    if (self._token, self._id) not in _handles:
+                        _handles[self._token, self._id] = self._find_key()
+                    return bytes(_handles[self._token, self._id].sign(digest, mechanism=pkcs11.Mechanism.ECDSA))
+                except pkcs11.PKCS11Error as error:
+                    _disconnect(self._token.library)
+                    problem = f"the token {self._token.label!r} cannot be used: {str(error) or type(error).__name__}"
+            if time.monotonic() >= deadline:
+                raise HSMError(problem)
+            if not pause:
+                _log.warning("connecting again, because %s", problem)
+            time.sleep(pause)
+            pause = _PAUSE_S
+
+    def _find_key(self) -> Any:
+        import pkcs11
+
+        try:
+            return self._log_in().get_key(pkcs11.ObjectClass.PRIVATE_KEY, id=self._id)
+        except pkcs11.NoSuchKey:
+            _disconnect(self._token.library)
+            raise HSMError(
+                f"the token {self._token.label!r} holds no private key with the ID {self._id.hex()}",
+                remedy="Give the certificate's key this ID (CKA_ID), as Fabric's tools do, or name another token.",
+            ) from None
+
+    def _log_in(self) -> Any:
+        """Open a session, unless the token has rejected a PIN before."""
+        import pkcs11
+
+        label = self._token.label
+        remedy = f"Correct {_PIN}, delete {self._rejection} if it exists, and start again."
+        if self._token in _rejected or self._rejection.exists():
+            raise HSMError(f"the token {label!r} has rejected a PIN, and another try could lock it", remedy=remedy)
+        token = pkcs11.lib(self._token.library).get_token(token_label=label)
+        try:
+            return token.open(user_pin=self._token.pin)
+        except pkcs11.UserAlreadyLoggedIn:  # All sessions of a process share one login.
+            return token.open()
+        except (pkcs11.PinLocked, pkcs11.PinExpired):
+            remedy = "Ask the HSM's administrator for a new PIN."
+            raise HSMError(f"the PIN of the token {label!r} is locked or has expired", remedy=remedy) from None
+        except (pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange):
+            _rejected.add(self._token)
+            with suppress(OSError):  # The folder may be read-only.
+                self._rejection.touch()
+            raise HSMError(f"the token {label!r} rejects the PIN", remedy=remedy) from None
+
+
+def _disconnect(library: str) -> None:
+    """End a library's sessions, so that it looks for its tokens again when it is next used."""
+    import pkcs11
+
+    for token, key_id in list(_handles):
+        if token.library == library:
+            del _handles[token, key_id]
+    with suppress(pkcs11.PKCS11Error):
+        pkcs11.lib(library).finalize()

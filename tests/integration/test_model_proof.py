@@ -17,6 +17,7 @@ import pytest
 from click.testing import CliRunner
 from cryptography.hazmat.primitives.serialization import Encoding
 from devnet_ledgers import organizations
+from drawn_msps import authority, issue
 from fabric_protos.common import common_pb2
 from fabric_protos.gateway import gateway_pb2
 from fabric_protos.peer import proposal_pb2
@@ -43,6 +44,7 @@ from fabric_fl.sdk.host import Host
 from hlf import protoutil
 from hlf.gateway import EndorseError, connect
 from hlf.gateway.proposal import Proposal
+from hlf.identity import Identity, SigningIdentity
 from hlf.profile import ConnectionProfile
 
 PAGE = (Path(__file__).parents[2] / "docs" / "model-files.md").read_text()
@@ -359,6 +361,49 @@ def test_signatures_of_clients_do_not_count(network, saved):
     forged = with_receipt(saved, endorsements=tuple((each.endorser, each.signature) for each in signed))
 
     assert "0 of 3 members" in failure(forged)
+
+
+def signed_under(saved, *chains):
+    """Return a file that Org1MSP and the following members have signed, each under a chain of CAs, root first."""
+    members, signed = {f"Org{number}MSP": chain for number, chain in enumerate(chains, 1)}, []
+    for msp_id, chain in members.items():
+        peer = issue(chain[-1], "peer", ("peer",))
+        signer = SigningIdentity(Identity(msp_id, peer.pem), peer.key)
+        signed.append(protoutil.endorse(receipt_of(saved).response, signer))
+    return with_receipt(
+        saved,
+        roots={msp_id: chain[0].pem.decode() for msp_id, chain in members.items()},
+        intermediates={msp_id: "".join(ca.pem.decode() for ca in chain[1:]) for msp_id, chain in members.items()},
+        endorsements=tuple((each.endorser, each.signature) for each in signed),
+    )
+
+
+def test_members_under_one_root_count_by_their_own_cas(saved):
+    root = authority(None, "root")
+    common = authority(root, "common")
+    own = [authority(common, name) for name in NAMES]
+    file = signed_under(saved, *([root, common, ca, authority(ca, "issuing")] for ca in own))
+    certificates = [ca.certificate for ca in own]
+
+    for given in (None, certificates):
+        assert list(verify_model(file, given).endorsed.signers.values()) == certificates
+    assert root.certificate not in verify_model(file).roots["Org1MSP"]
+    assert "give each member's own intermediate CA" in verify_model(file, [root.certificate]).failure
+
+
+def test_one_member_under_a_shared_root_cannot_count_as_several(saved):
+    root = authority(None, "root")  # of a parent company, which is a member too
+    own, other = authority(root, "own"), authority(root, "other")
+    reissued = authority(root, "own", key=own.key)
+    given = [ca.certificate for ca in (root, own, other)]
+
+    for chains in (
+        [[root, own, authority(own, name)] for name in NAMES],
+        [[own], [root, own]],
+        [[root, own], [root, reissued, authority(reissued, "below")]],
+    ):
+        assert "no majority" in verify_model(signed_under(saved, *chains), given).failure
+    assert "1 of 2 members" in verify_model(signed_under(saved, [root, own], [root, reissued])).failure
 
 
 def test_one_root_under_several_msp_ids_is_one_signer(saved):

@@ -85,6 +85,7 @@ class BlobUnavailableError(BlobStoreError):
         reasons: The error code from each store, by MSP id or `own`.
         away: Whether a remote store did not answer, and so may still have the blob.
         unknown: Organisations that should have the blob, but for which no store is configured.
+        unreadable: The error of each other organisation's store that could not be read at all, by MSP id.
     """
 
     code = "FL-BLOB-UNAVAILABLE"
@@ -99,6 +100,7 @@ class BlobUnavailableError(BlobStoreError):
         away: bool = False,
         unknown: Sequence[str] = (),
         remedy: str | None = None,
+        unreadable: Mapping[str, BlobStoreError] = MappingProxyType({}),
     ) -> None:
         tried = ", ".join(f"{store}: {said.get(store, code)}" for store, code in reasons.items())
         all_missing = set(reasons.values()) == {BlobMissingError.code}
@@ -110,6 +112,7 @@ class BlobUnavailableError(BlobStoreError):
         self.reasons = dict(reasons)
         self.away = away
         self.unknown = tuple(unknown)
+        self.unreadable = dict(unreadable)
 
 
 class StoreFullError(BlobStoreError):

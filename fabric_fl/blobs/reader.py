@@ -53,6 +53,7 @@ class BlobReader:
         reasons: dict[str, str] = {}
         details: dict[str, str] = {}
         remedies: list[str] = []
+        unreadable: dict[str, BlobStoreError] = {}
         away = False
         try:
             return self._own.path(digest, size)
@@ -69,8 +70,14 @@ class BlobReader:
                 reasons[source], details[source] = error.code, f"{error.code}, {error.message}"
                 remedies += _specific_remedy(error)
                 away = away or _is_temporarily_unreachable(store, error)
+                if isinstance(error, BlobUnreachableError):
+                    unreadable[source] = error
         raise BlobUnavailableError(
-            *(digest, reasons, details), away=away, unknown=self.unknown(sources), remedy=next(iter(remedies), None)
+            *(digest, reasons, details),
+            away=away,
+            unknown=self.unknown(sources),
+            remedy=next(iter(remedies), None),
+            unreadable=unreadable,
         )
 
     def spread(self, sources: Sequence[str], readers: Iterable[str]) -> tuple[str, ...]:

@@ -17,10 +17,9 @@ import threading
 import time
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cache, cached_property
+from pathlib import Path
 from urllib.parse import urlsplit
-
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from fabric_fl._store_urls import GUEST_URL, guest_url, moved
 from fabric_fl.blobs.drivers import driver_of
@@ -113,7 +112,9 @@ class StoreAccess:
         # If the URL has a password, trust only the owner's roots, so that no other member can pose as its server.
         for root in self._member_roots(self._profile, location.owner if parts.username else None):
             context.load_verify_locations(cadata=root)
-        for certificate, key in self._profile.identity_files():
+        if not (files := self._profile.identity_files()):
+            _warn_of_missing_reader(self._profile.folder)
+        for certificate, key in files:
             with suppress(OSError):  # The key belongs to another certificate.
                 context.load_cert_chain(certificate, key, password=b"")
                 break
@@ -168,15 +169,25 @@ class StoreAccess:
 
     @staticmethod
     def _member_roots(profile: ConnectionProfile, only: str | None) -> set[str]:
-        """Return the TLS roots of all members or of one, in PEM, from the profile and from the channel."""
+        """Return the TLS root and intermediate CAs of all members or of one, from the profile and the channel."""
+        from hlf.channel.channelconfig import msp_configs
         from hlf.gateway.peer import channel_config
 
         peers = profile.channel_peers if only is None else profile.organisations.get(only, ())
         roots = {peer.tls_ca_certs for peer in peers if peer.tls_ca_certs}
         with suppress(FabricFLError):
-            msps = [msp for msp in channel_config(profile).msps.msps.values() if only in (None, msp.msp_id)]
-            roots |= {root.public_bytes(Encoding.PEM) for msp in msps for root in msp.tls_root_certs}
-        return {root.decode() for root in roots}
+            msps = [msp for _, msp in msp_configs(channel_config(profile).config) if only in (None, msp.name)]
+            roots |= {pem for msp in msps for pem in (*msp.tls_root_certs, *msp.tls_intermediate_certs)}
+        return {root.decode("ascii", "ignore") for root in roots}  # `ssl` rejects other letters, even in a comment.
+
+
+@cache
+def _warn_of_missing_reader(folder: Path) -> None:
+    _log.warning(
+        "a store for members only will reject you, because TLS needs a key in a file. If yours is in an HSM, enrol a "
+        "second identity, without roles, into %s",
+        folder / "reader/msp",
+    )
 
 
 def _is_private(host: str) -> bool:

@@ -17,7 +17,7 @@ from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
 from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
-from hlf.gateway.peer import query_peer
+from hlf.gateway.peer import query_own_peers
 from hlf.gateway.pinned_roots import PINNED_BLOCK, PinnedRoots, missing_pinned_block
 from hlf.gateway.roots import ChannelRoots
 from hlf.profile import ConnectionProfile
@@ -34,7 +34,7 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     """
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
-    query = partial(query_peer, profile.peer, profile.identity, settings.channel, "qscc")
+    query = partial(query_own_peers, profile, "qscc")
     # An organisation without a peer does not trust the one that it asks. It derives the channel's root certificates
     # from the configuration block that it saved when it joined.
     pinned = profile.folder / PINNED_BLOCK

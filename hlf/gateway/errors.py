@@ -89,9 +89,10 @@ _MISCONFIGURED = {
     "due to incorrect timestamp": (*_CLOCK, "the peer's clock and this machine's are too far apart"),
 }
 # A restarting server closes connections briefly; one that expects a different protocol always does.
+_CLOSED = ("Socket closed", "TSI_DATA_CORRUPTED", "CERTIFICATE_REQUIRED")
 _SOCKET_CLOSED_REMEDY = (
     "If this lasts, the server wants TLS (grpcs:// in the profile, CORE_PEER_TLS_ENABLED) or a client certificate "
-    "(client.tlsCerts, CORE_PEER_TLS_CLIENTCERT_FILE)."
+    "(client.tlsCerts.client in the profile; without a profile, CORE_PEER_TLS_CLIENTCERT_FILE)."
 )
 
 
@@ -136,7 +137,7 @@ class GatewayError(FabricError):
             text for text in (message, *(each.message for each in details)) if _CHAINCODE_RESPONSE not in text
         )
         problem = next((meaning for text, meaning in _MISCONFIGURED.items() if text in network_text), None)
-        closed = "failed to connect" in network_text and "Socket closed" in network_text
+        closed = "failed to connect" in network_text and any(text in network_text for text in _CLOSED)
         full_message = (
             f"{problem[2]}: {message}{detail_text}{transaction_text}"
             if problem

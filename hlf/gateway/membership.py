@@ -9,7 +9,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 
 from hlf.gateway.errors import GatewayError
-from hlf.gateway.peer import query_peer
+from hlf.gateway.peer import query_first_peer
 from hlf.profile import ConnectionProfile, Endpoint
 
 _MAX_PARALLEL_QUERIES = 16
@@ -18,17 +18,17 @@ _MAX_PARALLEL_QUERIES = 16
 def is_dismissed(profile: ConnectionProfile, channel: str) -> bool:
     """Return whether the client's organisation has been removed from the channel, according to the other members.
 
-    One peer of each other organisation in the connection profile is asked for the channel's configuration. The result
+    Each other organisation in the connection profile is asked for the channel's configuration. The result
     is True if more than half of them refuse because they do not recognise the client's organisation.
     """
 
-    def refuses(peer: Endpoint) -> bool:
+    def refuses(peers: tuple[Endpoint, ...]) -> bool:
         try:
-            query_peer(peer, profile.identity, channel, "cscc", "GetChannelConfig", channel)
+            query_first_peer(peers, profile.identity, channel, "cscc", "GetChannelConfig", channel)
         except GatewayError as error:
             return error.refuses_organisation
         return False
 
-    others = [peers[0] for msp_id, peers in profile.organisations.items() if peers and msp_id != profile.msp_id]
+    others = [peers for msp_id, peers in profile.organisations.items() if peers and msp_id != profile.msp_id]
     with ThreadPoolExecutor(_MAX_PARALLEL_QUERIES) as pool:
         return 2 * sum(pool.map(refuses, others)) > len(others)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Sequence
 
 import grpc
 from fabric_protos.common import configtx_pb2
@@ -17,6 +17,7 @@ from hlf.identity import SigningIdentity
 from hlf.profile import ConnectionProfile, Endpoint
 
 _SUCCEEDED = range(200, 400)
+_silent: set[str] = set()  # Addresses of peers that did not answer when they were last asked.
 
 
 def query_peer(
@@ -39,6 +40,30 @@ def query_peer(
     return bytes(answer.response.payload)
 
 
+def query_first_peer(
+    peers: Sequence[Endpoint], identity: SigningIdentity, channel: str, chaincode: str, *args: str | bytes
+) -> bytes:
+    """Return the answer of the first of one organisation's peers that has one. A peer that was silent is asked last.
+
+    Raises:
+        EvaluateError: None has an answer. The error is a peer's refusal, if there is one.
+    """
+    errors = []
+    for peer in sorted(peers, key=lambda each: each.address in _silent):
+        _silent.discard(peer.address)
+        try:
+            return query_peer(peer, identity, channel, chaincode, *args)
+        except EvaluateError as error:
+            errors.append(error)
+            if _is_silence(error):
+                _silent.add(peer.address)
+    raise min(errors, key=_is_silence)
+
+
+def _is_silence(error: EvaluateError) -> bool:
+    return error.grpc_code in (grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED)
+
+
 def query_own_peers(profile: ConnectionProfile, chaincode: str, *args: str | bytes) -> bytes:
     """Return the answer of the first of an organisation's own peers that has one, on participant.json's channel.
 
@@ -46,11 +71,8 @@ def query_own_peers(profile: ConnectionProfile, chaincode: str, *args: str | byt
         EvaluateError: None of them answered.
         ProfileError: The profile lacks a peer, an identity or participant.json.
     """
-    *others, last = profile.peers or (profile.peer,)
-    for peer in others:
-        with suppress(EvaluateError):
-            return query_peer(peer, profile.identity, profile.participant.channel, chaincode, *args)
-    return query_peer(last, profile.identity, profile.participant.channel, chaincode, *args)
+    peers = profile.peers or (profile.peer,)  # `peer` raises the fitting error if there is none.
+    return query_first_peer(peers, profile.identity, profile.participant.channel, chaincode, *args)
 
 
 def channel_config(profile: ConnectionProfile) -> ChannelConfig:

@@ -16,7 +16,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationError, AggregationResult, AggregationWorker, RoundInputs, UpdateInput
-from fabric_fl.blobs import BlobReader, BlobUnavailableError
+from fabric_fl.blobs import BlobReader, BlobStoreError, BlobUnavailableError
 
 _MAX_CONCURRENT_FETCHES = 4
 _HANDOVER_WAIT_S = 0.3
@@ -32,9 +32,15 @@ class UpdateFetcher:
     Args:
         reader: The reader of other organisations' stores, which keeps a copy of each verified blob.
         worker: The aggregation worker, a process without TensorFlow.
+        notify: Receives a sentence if an update is missing because a store cannot be read, once for each outage.
     """
 
-    def __init__(self, reader: BlobReader, worker: AggregationWorker) -> None:
+    def __init__(
+        self, reader: BlobReader, worker: AggregationWorker, notify: Callable[[str], None] = lambda _: None
+    ) -> None:
+        self._notify = notify
+        self._unreadable: dict[str, BlobStoreError] = {}  # by MSP ID; written by the threads that fetch
+        self._reported: set[str] = set()
         self._reader = reader
         self._worker = worker
         self._wrong: set[str] = set()  # digests for which a local directory held the wrong content
@@ -101,6 +107,7 @@ class UpdateFetcher:
                 fetched = self._coming.pop(key).result()
                 if fetched is not None:
                     arrived[fetched.participant] = fetched
+        self._report_unreadable_stores()
         return tuple(arrived[participant] for participant in sorted(arrived))
 
     def aggregate(self, inputs: RoundInputs, directory: Path) -> tuple[RoundInputs, AggregationResult]:
@@ -120,6 +127,13 @@ class UpdateFetcher:
         finally:
             kept = self._store_copies(inputs.updates)
         return replace(inputs, updates=kept), result
+
+    def _report_unreadable_stores(self) -> None:
+        unreadable = dict(self._unreadable)
+        for msp_id, error in unreadable.items():
+            if msp_id not in self._reported:
+                self._notify(f"cannot read the store of {msp_id}: {error.message}. {error.remedy}")
+        self._reported = set(unreadable)
 
     def _forget_failed(self) -> None:
         """Forget the finished downloads that found no update, so that `gather` looks for those updates again.
@@ -146,9 +160,12 @@ class UpdateFetcher:
 
     def _fetch(self, update: UpdateInput, sources: Iterable[str]) -> UpdateInput | None:
         try:
-            return self._with_verified_path(update, self._reader.fetch(update.digest, update.size, sources))
-        except BlobUnavailableError:
+            path = self._reader.fetch(update.digest, update.size, sources)
+        except BlobUnavailableError as error:
+            self._unreadable.update(error.unreadable)
             return None
+        self._unreadable.pop(update.participant, None)
+        return self._with_verified_path(update, path)
 
     def _store_copies(self, updates: Sequence[UpdateInput]) -> tuple[UpdateInput, ...]:
         """Move the update files that the aggregation copied into this organisation's store, and return the updates.

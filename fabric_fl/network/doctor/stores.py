@@ -5,20 +5,22 @@ from __future__ import annotations
 import hashlib
 import ssl
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.blobs import BlobMissingError, BlobRefusedError, BlobStore, BlobStoreError
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.blobs.store import SERVER_OPTIONS
+from fabric_fl.jobs.store_access import StoreAccess
 from fabric_fl.jobs.stores import NamedStores, own_store, store_of
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.finding import Finding, Weakness
 from hlf.osutil.http_client import is_loopback
-from hlf.profile import ParticipantFile
+from hlf.profile import ConnectionProfile, ParticipantFile
 
 NO_BLOB = "0" * 64
 """A digest that no blob has, used to probe whether a store responds."""
@@ -27,6 +29,7 @@ _SAMPLE_DIGEST = hashlib.sha256(_SAMPLE).hexdigest()
 _MAX_THREADS = 16
 _SERVE = "`fabric-fl store move` serves it to members only, over TLS."
 _ASK = "Ask another member to run `fabric-fl doctor`."
+_NAT = f"Behind NAT, the address may fail only from here. {_ASK}"
 _ANONYMOUS: Mapping[str, Mapping[str, Any]] = {
     "s3fs": {"anon": True},
     "gcsfs": {"token": "anon"},
@@ -83,6 +86,25 @@ def check_stores_respond(
     questions = [(file, settings, member) for file, settings in participants.items() for member in members]
     with ThreadPoolExecutor(_MAX_THREADS) as pool:
         return [finding for finding in pool.map(lambda question: ask(*question), questions) if finding is not None]
+
+
+def check_channel_stores(profile: ConnectionProfile, members: Collection[str]) -> Iterator[Finding]:
+    """Yield the findings about the members' stores on a channel that others operate."""
+    settings, file = profile.participant, profile.folder / "participant.json"
+    known = NamedStores(settings)
+    for member in sorted(members):
+        if member not in {settings.msp_id, *settings.stores} and member not in known:
+            yield Finding(
+                f"{shown(file)} names no blob store of {member}: your organisation cannot read its updates",
+                f"{member} can publish one with `fabric-fl store move`. Or write it into `stores` of that file.",
+            )
+    yield from check_stores_respond({file: settings}, sorted(members), Home.at(profile.folder.resolve().parent))
+    url = StoreAccess(settings).published_url(settings.msp_id)
+    if url is not None and not GUEST_URL.fullmatch(url):
+        # Nothing says where the store listens, so a failure may only mean that this machine is behind NAT.
+        for finding in check_published(settings, url, None):
+            yield finding if isinstance(finding, Weakness) else Weakness(finding.problem, f"{finding.remedy} {_NAT}")
+    yield from check_encryption(settings, url)
 
 
 def check_published(

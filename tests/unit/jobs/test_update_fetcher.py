@@ -1,6 +1,7 @@
 """Fetching updates from other members' stores: what is hashed once, what is kept, and stores with wrong bytes."""
 
 import hashlib
+import socket
 import threading
 from dataclasses import replace
 from types import SimpleNamespace
@@ -325,3 +326,18 @@ def test_gather_waits_for_a_running_fetch_and_does_not_repeat_it(round_, monkeyp
     _, result = round_.sum(gathered)
     assert result.result == round_.expected.result
     assert round_.worker.hashed == round_.size - round_.revealed[0].size + round_.base
+
+
+def test_a_store_that_cannot_be_read_is_named_once_with_the_reason(round_, tmp_path):
+    said = []
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        round_.stores["Org2MSP"] = BlobStore(f"http://127.0.0.1:{closed.getsockname()[1]}", cache=tmp_path / "cache")
+        round_.store_file(2).unlink()  # A store that only lacks the update is not named.
+        fetcher = UpdateFetcher(BlobReader(round_.own, round_.stores), round_.worker, said.append)
+        for _ in range(2):
+            fetcher.gather(round_.revealed, lambda who: (who,), None)
+
+    (sentence,) = said
+    assert sentence.startswith("cannot read the store of Org2MSP: ")
+    assert "connection refused" in sentence

@@ -121,31 +121,38 @@ def drawn_transaction(chain, draw):
 
 
 def with_drawn_flags(blocks, draw):
-    """Return the blocks of an exporter that changes flags, and then makes read conflicts and commit hashes fit."""
-    wrong = [Code.VALID, Code.VALID, Code.ENDORSEMENT_POLICY_FAILURE, Code.DUPLICATE_TXID, Code.MVCC_READ_CONFLICT, 77]
+    """Return the blocks of an exporter that changes foreign flags, and tries to make ours and the hashes fit."""
+
+    def forged(envelope, flag):
+        if CHAINCODE.encode() not in unpack_envelope(envelope).channel_header.extension:
+            return (
+                Code.VALID if flag in (Code.DUPLICATE_TXID, Code.MVCC_READ_CONFLICT) and draw.random() < 0.7 else flag
+            )
+        return draw.choice([Code.VALID, Code.ENDORSEMENT_POLICY_FAILURE, Code.MVCC_READ_CONFLICT, 77])
+
     with closing(KVLedger.open(None, CHANNEL)) as ledger:
         for block in map(common_pb2.Block.FromString, blocks):
             flags = block.metadata.metadata[TRANSACTIONS_FILTER]
             if block.header.number > 1:
-                flags = [draw.choice(wrong) if draw.random() < 0.5 else flag for flag in flags]
+                flags = list(map(forged, block.data.data, flags))
             yield ledger.commit(block, flags).data
 
 
 @pytest.mark.soak
 def test_whatever_the_flags_the_verdict_fails_or_the_records_are_true(record_property):
-    draw, held, count = random.Random(1), 0, times(30, 1500)
+    draw, held, count = random.Random(1), 0, times(60, 2000)
     for _ in range(count):
         with closing(SignedChain()) as chain:  # Like a peer, it validates every application's transactions.
-            transactions, cut = [drawn_transaction(chain, draw) for _ in range(3)], draw.randrange(3)
+            transactions, cut = [drawn_transaction(chain, draw) for _ in range(3)], draw.choice([0, 0, 1, 2])
             for block in filter(None, (transactions[:cut], transactions[cut:])):
                 chain.add(*block)
-            for _ in range(5):
+            for _ in range(2):
                 forged = list(with_drawn_flags(chain.blocks, draw))
                 findings, rebuilt, _ = audited(forged)
                 assert findings or rebuilt == records(chain.ledger)
                 held += bool(rebuilt and forged != chain.blocks and not findings)
     assert held
-    record_property("count", 5 * count)
+    record_property("count", 2 * count)
 
 
 DEPENDENT = {

@@ -110,11 +110,11 @@ def test_in_that_export_the_other_applications_flags_change_nothing(bank_export)
         assert records(chain.ledger) == records(peer) != {}
 
 
-def drawn_transaction(chain, draw):
+def drawn_transaction(chain, draw, foreign_share):
     """Return one of ours or a foreign one. Some share an ID, lack endorsements, or use the other's keys."""
     options = {"nonce": draw.choice([NONCE, None]), "endorsers": draw.choice([PEERS, PEERS, PEERS[:1]])}
     foreign_key = (CHAINCODE, "k", draw.choice([None, Height(2, 0)]))
-    if draw.random() < 0.5:
+    if draw.random() < foreign_share:
         return foreign(reads=draw.choice([None, foreign_key, (CONTRACT, "consortium", None)]), **options)
     called = draw.choice([CONTRACT] * 5 + [CHAINCODE])
     return initialising(chain, also_reads=draw.choice([None, None, foreign_key]), chaincode=called, **options)
@@ -143,7 +143,8 @@ def test_whatever_the_flags_the_verdict_fails_or_the_records_are_true(record_pro
     draw, held, count = random.Random(1), 0, times(60, 2000)
     for _ in range(count):
         with closing(SignedChain()) as chain:  # Like a peer, it validates every application's transactions.
-            transactions, cut = [drawn_transaction(chain, draw) for _ in range(3)], draw.choice([0, 0, 1, 2])
+            transactions = [drawn_transaction(chain, draw, share) for share in (0.9, 0.1, 0.7)]
+            cut = draw.choice([0, 0, 1, 2])
             for block in filter(None, (transactions[:cut], transactions[cut:])):
                 chain.add(*block)
             for _ in range(2):

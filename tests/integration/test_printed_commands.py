@@ -29,7 +29,7 @@ NOT_RUN = {
     r".*network service .*--install": "installs a service on this machine, through sudo",
     r"docker |FABRIC_RUNTIME=docker": "needs Docker",
     r"helm |kubectl ": "needs Kubernetes",
-    r"peer |.* --engine fabric": "needs Fabric's programs",
+    r"(CORE_\S+ )?peer |.* --engine fabric": "needs Fabric's programs",
     r".*test-network": "needs Fabric's test network",
     r"fabric-fl network install": "downloads Fabric",
     r"(\w+=\S+ )*(sudo|pip|make|python\S*) ": "installs, develops or measures",

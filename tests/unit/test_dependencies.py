@@ -28,6 +28,7 @@ DISTRIBUTIONS = {
     "google.rpc": "googleapis-common-protos",
     "grpc": "grpcio",
     "hfc": "fabric-sdk-py",
+    "pkcs11": "python-pkcs11",
     "sklearn": "scikit-learn",
     "yaml": "pyyaml",
 }

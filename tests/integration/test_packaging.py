@@ -222,7 +222,7 @@ def runs_a_job_and_serves_its_page(programs: Path, cwd: Path) -> bool:
 
 def test_the_lowest_declared_versions_work(wheels, tmp_path, monkeypatch):
     """`ca` and `tff` have fixed versions, and `make test-oldest-flower test-oldest-torch` has Flower and PyTorch."""
-    programs, extras = tmp_path / "venv" / "bin", ("examples", "notebook", "polars", "s3", "web")
+    programs, extras = tmp_path / "venv" / "bin", ("examples", "hsm", "notebook", "polars", "s3", "web")
     pip_install = (UV, "pip", "install", "--quiet", "--no-config", "--python", programs / "python")
     install(UV, "venv", "--quiet", "--python", sys.executable, programs.parent)
     lowest = ("--resolution=lowest-direct", "-r", ROOT / "pyproject.toml", *(f"--extra={extra}" for extra in extras))

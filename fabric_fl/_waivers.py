@@ -17,6 +17,8 @@ CLIPPED_UPDATE = "clipped-update"
 """The task's `quantisation` clips the update of a user's `fit`, or rounds it to zero. It must be waived by name."""
 TASK_CONFIG = "task-config"
 """Another organisation's task has a `config`, which a client would obey. It must be waived by name."""
+FORGOTTEN_TASKS = "forgotten-tasks"
+"""The private folder does not know the records of an earlier task. It must be waived by name."""
 
 Accept = bool | str | Collection[str]
 """The name of a check, or several names. True stands for all of `CHECKS`."""
@@ -31,7 +33,7 @@ def waived(accept: Accept) -> frozenset[str]:
     if not (accept and isinstance(accept, Collection)):
         return frozenset(CHECKS if accept else ())
     names = [accept] if isinstance(accept, str) else list(accept)
-    known = (*CHECKS, CLIPPED_UPDATE, TASK_CONFIG)
+    known = (*CHECKS, CLIPPED_UPDATE, TASK_CONFIG, FORGOTTEN_TASKS)
     if unknown := [name for name in names if name not in known]:
         raise FabricFLError(
             f"`accept` names {unknown[0]!r}, and there is no such check",

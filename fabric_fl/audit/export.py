@@ -121,6 +121,11 @@ def export(
         }
         blob_files = {f"blobs/{digest}": file.path for digest, file in blobs.files.items()}
         archive.write(path, about, {archive.BLOCKS: stored, **certificates, **blob_files})
+    if notify is not None:
+        notify(
+            "The file also has the ledger's records of all other tasks, with their columns, initial counts and "
+            "metrics. Agree with the members on who may get it."
+        )
     return Exported(height, len(blobs.files), blobs.missing, blobs.withheld, without)
 
 

@@ -43,6 +43,7 @@ def enroll(
 
     from hlf.ca import CAClient
     from hlf.mspdir import write_msp_dir
+    from hlf.osutil.atomic_write import sync_tree
     from hlf.profile import ConnectionProfile
 
     loaded = ConnectionProfile.load(profile)
@@ -59,6 +60,7 @@ def enroll(
     identity = client.enroll(enrollment_id, secret, attributes=attributes or None)
     tls = [loaded.authority.tls_ca_certs] if loaded.authority.tls_ca_certs else []
     write_msp_dir(directory, ca_certs=[client.ca_certificates()], tls_ca_certs=tls, signer=identity)
+    sync_tree(directory)
     expires = identity.identity.certificate.not_valid_after_utc.isoformat()
     value = {"msp_id": loaded.msp_id, "enrollment_id": enrollment_id, "directory": str(directory), "expires": expires}
     out.text(f"{enrollment_id} of {loaded.msp_id}: {directory}, valid until {expires}.", value)

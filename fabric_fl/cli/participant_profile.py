@@ -178,7 +178,11 @@ def privacy(
 @with_profile
 @with_output
 def revoke(purpose: str, number: int, profile: Path, out: Output) -> None:
-    """Permanently revoke declaration NUMBER for PURPOSE. No later round trains on it, and its models are marked."""
+    """Permanently revoke declaration NUMBER for PURPOSE. Its models are marked.
+
+    Jobs that began with its data stop, and new ones reject the same file. A job cannot recognise the records in another
+    file, or in your own code.
+    """
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:

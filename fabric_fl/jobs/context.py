@@ -16,13 +16,16 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.dismissal import Dismissal, Suspensions
 from fabric_fl.jobs.journal import Journal
+from fabric_fl.jobs.lost_state import LostState
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.jobs.retry import LedgerOutage
+from fabric_fl.jobs.revocation import DataIdentity, RevocationCheck
 from fabric_fl.jobs.seeds import Seeds
 from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer, TrainingTask
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
+from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.no_data import NoData
 from fabric_fl.learning.personalisation import OwnLayers, with_own_layers
@@ -148,6 +151,7 @@ class OrganisationContext:
         self.spending = Spending(self.msp_id, self.ledger, self.spent, self.notify)
         self.outage = LedgerOutage(self.ledger, self.notify)
         self.holdouts = HoldoutMemory(self.private)
+        self.lost_state = LostState(self.ledger, self.msp_id, self.private)
         self._sharers: list[str] = []
         self.use(self.trainer)
 
@@ -161,13 +165,15 @@ class OrganisationContext:
         """Whether the program that paces the jobs has ended, so that they train no more."""
         return bool(getattr(self.pacer, "has_ended", False))
 
-    def use(self, trainer: Trainer) -> None:
+    def use(self, trainer: Trainer, sources: Sources | None = None) -> None:
         """Make `trainer` the object that trains and evaluates models for this organisation from now on.
 
         If the trainer supports it, it is given a folder for its private files, the organisation's privacy rules for
         analyses, and `holdouts`. That lists the duplicate records held out earlier, so that it never trains on them.
+        `sources` are the data from which it was made, by default those that a built-in trainer has noted.
         """
         self.trainer = trainer
+        self.data = DataIdentity(sources or getattr(trainer, "given_sources", Sources()), self.private)
         if not isinstance(trainer, NoData):
             self.holdouts.begin()
         if (hold_out := abilities(trainer).hold_out_as_before) is not None:
@@ -194,6 +200,8 @@ class OrganisationContext:
 
     def with_own_layers(self, model: CommittedModel) -> CommittedModel:
         """Return a shared model with this organisation's personalised layers inserted, if its task has any."""
+        with contextlib.suppress(GatewayError):  # A model also predicts while the ledger cannot be reached.
+            self.lost_state.report(model.task, model.number, self.notify)
         return replace(model, weights=with_own_layers(model.task, model.weights, self.private))
 
     def shares_store(self) -> bool:
@@ -233,6 +241,7 @@ class JobContext:
         ledger: The ledger client. While the job runs, it may be one that reads from a local copy of the ledger.
         trainer: The organisation's `Trainer` object, wrapped in an adapter if the task's model needs one.
         seeds: The seeds for that trainer.
+        revocation: Stops the job if its data are revoked.
         suspensions: Tells whether awaited organisations can no longer act.
         approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
             the ledger when the organisation joins the task.
@@ -258,6 +267,7 @@ class JobContext:
         self.weights = Weights(self.ledger, task.id)
         self.suspensions = Suspensions(organisation.ledger.participants)
         self.approval = options.approval
+        self.revocation = RevocationCheck(self)
         self.unmasked: Float32 | None = None
 
     @property

@@ -153,7 +153,7 @@ class EndedTasks:
             with writing(folder):
                 shutil.rmtree(folder)
         make_folder(self._private / _FOLDER)
-        with writing(file := self._record_path(task)):
+        with writing(file := freeing_record(self._private, task)):
             write_atomically(file, json.dumps({"model": head.model, "kept": sorted(plan.kept)}), mode=PRIVATE)
         return plan.files
 
@@ -274,13 +274,15 @@ class EndedTasks:
     def _kept_after_freeing(self, head: Head) -> list[str] | None:
         """Return the digests that a freed task still keeps; None unless this organisation has freed it."""
         with suppress(OSError, ValueError, KeyError, TypeError):  # Without the record, more is kept.
-            record: Mapping[str, list[str] | str] = json.loads(self._record_path(head.task).read_bytes())
+            record: Mapping[str, list[str] | str] = json.loads(freeing_record(self._private, head.task).read_bytes())
             if head.status != RUNNING and record["model"] == head.model:
                 return list(record["kept"])
         return None
 
-    def _record_path(self, task: str) -> Path:
-        return self._private / _FOLDER / f"{task}.json"
+
+def freeing_record(private: Path, task: str) -> Path:
+    """Return the file in the private folder that lists what was kept of a task, once it is freed."""
+    return private / _FOLDER / f"{task}.json"
 
 
 def _digests_of(models: Iterable[Model]) -> set[str]:

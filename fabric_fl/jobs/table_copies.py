@@ -6,14 +6,37 @@
 from __future__ import annotations
 
 from functools import partial
-from itertools import chain
 from pathlib import Path
+from typing import NamedTuple
 
 from fabric_fl.data.subject_ids import fingerprint
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger.display_names import listed
 from fl_chaincode.records import RUNNING
+
+
+class Erasure(NamedTuple):
+    """What `forget_patient` has done.
+
+    Attributes:
+        found: The tasks whose stored records had the patient's number.
+        unsearchable: The tasks with records that have no patient number. No copy of their tables is left.
+    """
+
+    found: tuple[str, ...]
+    unsearchable: tuple[str, ...]
+
+    def __str__(self) -> str:
+        sentences = [f"The patient is deleted from what is kept of {listed(self.found)}."] if self.found else []
+        if self.unsearchable:
+            sentences.append(
+                f"The records of {listed(self.unsearchable)} cannot be searched, because patient numbers are missing. "
+                "So any stored copy of them is deleted as a whole. Keyed hashes of their values remain."
+            )
+        outcome = " ".join(sentences) or "No stored analysis has a patient with this number."
+        return f"{outcome} Your own files, tables added in the web interface, and backups were not searched."
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
@@ -24,8 +47,8 @@ def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
     DifferencingGuard(private).forget_copies(partial(_is_task_running, ledger))
 
 
-def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...]:
-    """Erase a patient from the local copies of data kept from earlier analyses; return the tasks that included them.
+def forget_patient(ledger: FLLedger, private: Path, name: str) -> Erasure:
+    """Erase a patient from the local copies of data kept from earlier analyses.
 
     Args:
         ledger: The ledger client, used to find out which tasks are running.
@@ -33,11 +56,13 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> tuple[str, ...
         name: The patient's name or number, as in the column that identifies patients (the schema's `group`).
 
     Raises:
-        DataError: A running analysis includes the patient.
+        DataError: A running analysis may include the patient.
     """
     patient, is_running = fingerprint(name), partial(_is_task_running, ledger)
-    tasks = (DifferencingGuard(private, history).forget_patient(patient, is_running) for history in (TOTALS, METRICS))
-    return tuple(dict.fromkeys(chain.from_iterable(tasks)))
+    histories = [DifferencingGuard(private, history) for history in (TOTALS, METRICS)]
+    unsearchable = dict.fromkeys(task for history in histories for task in history.unsearchable_tasks())
+    found = dict.fromkeys(task for history in histories for task in history.forget_patient(patient, is_running))
+    return Erasure(tuple(found), tuple(unsearchable))
 
 
 def _is_task_running(ledger: FLLedger, task: str) -> bool:

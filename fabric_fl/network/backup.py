@@ -1,8 +1,8 @@
 """Copy what a site cannot replace into a folder, while the other members continue.
 
-A backup folder holds `current`, with backup.json, consortium.yaml and the network's directory as `network`. A new
-backup is written beside it as `partial`, shares unchanged files with it through hard links, and replaces it only when
-it is complete.
+A backup folder holds `current`, with backup.json, files.json, consortium.yaml and the network's directory as `network`.
+A new backup is written beside it as `partial`, shares unchanged files with it through hard links, and replaces it only
+when it is complete.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import write_atomically
 from hlf.profile import ParticipantFile, ProfileError
 
-_SCHEMA = 1
+TABLE_COPIES = "studies/*/*.table"
+"""A private folder's copies of tables. No backup has them, because a patient could not be erased there."""
+_SCHEMA = 2  # The first had no list of files.
+_RECORD, _LIST = "backup.json", "files.json"
 _FIELDS = {"made": str, "network": str, "height": int, "has_orderers": bool}
 _CURRENT, _PARTIAL, _PREVIOUS = "current", "partial", "previous"
 _DATABASES = (".db", ".sqlite")
@@ -51,6 +54,7 @@ class Backup:
         network: A digest that tells this site's network from any other.
         height: The number of blocks that the site's peers had when the backup began; 0 if that is not known.
         has_orderers: Whether it includes the orderers' data, because the other members' orderers could not replace it.
+        has_list: Whether it lists its files with their digests. A backup of an earlier release does not.
     """
 
     folder: Path
@@ -58,6 +62,7 @@ class Backup:
     network: str
     height: int
     has_orderers: bool
+    has_list: bool = True
 
     @property
     def home(self) -> Home:
@@ -76,10 +81,10 @@ class Backup:
         Raises:
             BackupError: Its backup.json cannot be read, is damaged, or is of a later release.
         """
-        for path in (folder / name / "backup.json" for name in (_CURRENT, _PREVIOUS)):
+        for path in (folder / name / _RECORD for name in (_CURRENT, _PREVIOUS)):
             try:
                 record = json.loads(path.read_text())
-                if record.pop("schema") != _SCHEMA:
+                if (schema := record.pop("schema")) not in (1, _SCHEMA):
                     raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
                 _check_fields(record)
             except (FileNotFoundError, NotADirectoryError):
@@ -90,13 +95,30 @@ class Backup:
                 ) from error
             except (ValueError, KeyError, TypeError, AttributeError) as error:
                 raise BackupError(f"{shown(path)} is damaged", remedy="Name another backup folder.") from error
-            return cls(path.parent, **record)
+            return cls(path.parent, **record, has_list=schema > 1)
         return None
 
     def save(self) -> None:
-        """Write backup.json."""
-        record = {name: value for name, value in vars(self).items() if name != "folder"}
-        write_atomically(self.folder / "backup.json", json.dumps({"schema": _SCHEMA, **record}, indent=2) + "\n")
+        """Write the list of files, and backup.json."""
+        paths = sorted(path for path in self.folder.rglob("*") if path.is_symlink() or path.is_file())
+        names = (path.relative_to(self.folder).as_posix() for path in paths)
+        digests = {name: _digest(self.folder / name) for name in names if name not in (_RECORD, _LIST)}
+        write_atomically(self.folder / _LIST, json.dumps(digests, indent=0) + "\n")
+        record = {name: getattr(self, name) for name in _FIELDS}
+        write_atomically(self.folder / _RECORD, json.dumps({"schema": _SCHEMA, **record}, indent=2) + "\n")
+
+    def damaged_files(self) -> list[str]:
+        """Return the names of the listed files that are missing or have changed, or that of an unreadable list."""
+        try:
+            digests = dict(json.loads((self.folder / _LIST).read_bytes())) if self.has_list else {}
+        except (OSError, ValueError, TypeError):
+            return [_LIST]
+        intact = set()
+        for name, digest in digests.items():
+            with suppress(OSError):
+                if _digest(self.folder / name) == digest:
+                    intact.add(name)
+        return sorted(digests.keys() - intact)
 
 
 def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None) -> Backup:
@@ -115,6 +137,10 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
     has_orderers = 2 * len(own.orderers) > len(plan.consortium.ordering)
     with place.locked():
         earlier = _earlier_backup(folder, place, identity)
+        if earlier is not None and earlier.damaged_files():  # A shared file would pass its damage on.
+            notify("The earlier backup is damaged, so all files are copied anew. Check its disk.")
+            shutil.rmtree(folder / _PARTIAL, ignore_errors=True)
+            earlier = None
         now = datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds")
         backup = Backup(folder / _PARTIAL, now, identity, 0, has_orderers)
         try:
@@ -148,6 +174,14 @@ def network_digest(home: Home, plan: Plan) -> str:
     """Return the SHA-256 of the root certificates of a site's first organisation, or of its orderers."""
     folder = home.organisation(plan.members[0].name) / "msp" if plan.members else Layout.of(home).msp("orderer")
     return hashlib.sha256(b"".join(path.read_bytes() for path in sorted(folder.glob("cacerts/*")))).hexdigest()
+
+
+def _digest(path: Path) -> str:
+    """Return the SHA-256 of a file's content, or of the path to which a symbolic link points."""
+    if path.is_symlink():
+        return hashlib.sha256(bytes(path.readlink())).hexdigest()
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def _check_fields(record: dict[str, Any]) -> None:
@@ -213,7 +247,7 @@ def _mirror(source: Path, target: Path, earlier: Path | None, skipped: Collectio
     """Make `target` a copy of the folder `source`, but leave the paths in `skipped` as they are."""
     make_private(target)
     listed = source.iterdir() if source.exists() else ()  # `glob` would take an unreadable folder for an empty one.
-    names = {path.name for path in listed if not path.name.endswith(_DATABASE_LOGS)}
+    names = {path.name for path in listed if not (path.name.endswith(_DATABASE_LOGS) or path.match(TABLE_COPIES))}
     for path in (path for path in target.iterdir() if path.name not in names):
         shutil.rmtree(path) if path.is_dir() and not path.is_symlink() else path.unlink()
     for path in (source / name for name in names if source / name not in skipped):

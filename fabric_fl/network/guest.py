@@ -54,7 +54,7 @@ def renew_identities(home: Home, guest: Guest, until: datetime.datetime) -> list
         signer = SigningIdentity.from_msp_dir(msp, guest.msp_id)
         if signer.identity.certificate.not_valid_after_utc <= until:
             renewed.append(next((msp / "signcerts").iterdir()))
-            write_atomically(renewed[-1], _issue(authority, role, signer.private_key))
+            write_atomically(renewed[-1], _issue(authority, role, signer.private_key), durable=True)
     return renewed
 
 

@@ -31,9 +31,11 @@ from fabric_fl.network.site.installation import InstalledUnit
 from fabric_fl.network.site.programs import ServiceSettings, is_service_program
 from fabric_fl.network.supervision import STOP_SECONDS
 from hlf.clientfiles import extend_path
+from hlf.osutil.atomic_write import sync_tree
 from hlf.osutil.ports import claim, is_free
 
 _PAUSE_SECONDS = 0.2
+_WITHOUT_KEYS = ("blobs", "coordinator", "data", "desk", "logs", "private")  # Large, and without keys that `up` writes.
 
 
 @dataclass(frozen=True)
@@ -180,6 +182,7 @@ def up(
         if plan.engine == DEVNET and (peer := find_program("peer", environ)):  # Devnet does not add `peer` to `env`.
             for organisation in plan.organisations:
                 extend_path(place.organisation(organisation.name), [str(peer.parent)])
+        sync_tree(place.root, _WITHOUT_KEYS)  # Fabric's CA and devnet write their keys themselves.
         newcomers = [each for each in plan.organisations if before and each.msp_id not in before.msp_ids]
         if newcomers:
             from fabric_fl.network.membership.after_admission import welcome

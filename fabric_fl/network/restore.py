@@ -5,13 +5,13 @@ from __future__ import annotations
 import itertools
 import os
 import shutil
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from fabric_fl.network import lifecycle
-from fabric_fl.network.backup import Backup, network_digest
+from fabric_fl.network import later_decisions, lifecycle
+from fabric_fl.network.backup import TABLE_COPIES, Backup, network_digest
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.ledger import heights
 from fabric_fl.network.engine import choose_engine
@@ -23,6 +23,7 @@ from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import Plan, load, load_requested
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.site.programs import SETTINGS_FILE, ServiceSettings
+from hlf.profile import ParticipantFile, ProfileError
 
 
 @dataclass(frozen=True)
@@ -52,10 +53,10 @@ def restore(
 
     An orderer whose data the backup lacks stays out of the channel until `Members.follow` lets it rejoin. If the
     ledger itself goes back, the service's programs stay off until `network service` is run again. Between
-    companies, that needs `rewind`.
+    companies, that needs `rewind`. `notify` is told which later decisions are kept, and which must be repeated.
 
     Raises:
-        BackupError: There is no backup, it is of another network, or it would undo blocks that other members have.
+        BackupError: There is no intact backup, it is of another network, or it would undo blocks that others have.
         EngineError: Fabric's programs are not found.
         NotReadyError: The restored network did not start.
     """
@@ -65,6 +66,7 @@ def restore(
             f"{shown(folder.resolve())} holds no complete backup",
             remedy="Name the folder that `fabric-fl network backup FOLDER` has written.",
         )
+    _check_files(backup, notify)
     plan, requested = load(backup.home), load_requested(backup.home)
     environ = {**os.environ, "FABRIC_RUNTIME": plan.runtime}
     engine = None if plan.guests else choose_engine(plan.engine, environ, backup.home)[0]
@@ -72,9 +74,15 @@ def restore(
     if backup.has_orderers and plan.here:
         _check_rewinding(place, backup, plan, is_confirmed=rewind)
     lifecycle.down(place.root)
-    kept = _put_in_place(place, backup, plan)
+    kept = _put_in_place(place, backup, plan, notify)
     if kept is not None:
         notify(f"The folder that was here is now {shown(kept)}. It may hold newer keys and updates.")
+        notify("`data forget` does not reach that folder, so delete it once the network works.")
+    if backup.has_orderers or not plan.here:
+        notify(
+            "The ledger loses all that came after the backup. Before any job starts, declare and revoke again what you "
+            "have revoked since, and repeat later changes of privacy budgets and of membership."
+        )
     if engine is not None and plan.engine == "fabric":
         authorities = {each.name for each in load_topology(plan.consortium, Layout.of(place)).authorities}
         programs, runner = engine.programs(plan, place), runner_of(place, plan.runtime)
@@ -96,6 +104,17 @@ def restore(
     if (service := ServiceSettings.load(backup.home)) is not None and not restored.has_gone_back:
         service.save(place)
     return restored
+
+
+def _check_files(backup: Backup, notify: Callable[[str], None]) -> None:
+    if not backup.has_list:
+        notify("An earlier release made this backup without a list of its files, so they cannot be checked.")
+    if damaged := backup.damaged_files():
+        which = f"{damaged[0]} is" if len(damaged) == 1 else f"{damaged[0]} and {len(damaged) - 1:,} more are"
+        raise BackupError(
+            f"the backup is damaged: {which} missing, unreadable or changed",
+            remedy="Nothing was stopped or replaced. Copy the backup again, or name another backup folder.",
+        )
 
 
 def _check_target(home: Home, backup: Backup, plan: Plan) -> None:
@@ -133,13 +152,16 @@ def _check_rewinding(home: Home, backup: Backup, plan: Plan, *, is_confirmed: bo
         )
 
 
-def _put_in_place(home: Home, backup: Backup, plan: Plan) -> Path | None:
+def _put_in_place(home: Home, backup: Backup, plan: Plan, notify: Callable[[str], None]) -> Path | None:
     """Copy a backup to the network's directory, and return the new path of the folder that was there."""
     copy = Home(home.root.with_name(f"{home.root.name}.restoring"))
     try:
         shutil.rmtree(copy.root, ignore_errors=True)
         shutil.copytree(backup.home.root, copy.root, symlinks=True)
         (copy.root / SETTINGS_FILE).unlink(missing_ok=True)  # Jobs and renewal would start with the first node.
+        for table in list(copy.root.rglob(TABLE_COPIES)):  # Earlier releases backed them up.
+            table.unlink()
+        notices = list(_keep_later_decisions(home, copy, backup, plan))
     except OSError as error:
         raise BackupError(
             f"the backup cannot be copied: {error}", remedy="Correct the cause, and run the command again."
@@ -148,6 +170,7 @@ def _put_in_place(home: Home, backup: Backup, plan: Plan) -> Path | None:
         layout = Layout.of(copy)
         for orderer in local_topology(plan, load_topology(plan.consortium, layout)).orderers:
             layout.rejoin_mark(orderer.name).touch()
+    os.sync()
     kept = _set_aside(home.root) if home.root.exists() else None
     copy.root.rename(home.root)
     file = home.consortium_file
@@ -156,7 +179,50 @@ def _put_in_place(home: Home, backup: Backup, plan: Plan) -> Path | None:
             _set_aside(file)
         file.parent.mkdir(exist_ok=True)
         shutil.copy2(backup.consortium, file)
+    os.sync()
+    for notice in notices:
+        notify(notice)
     return kept
+
+
+def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) -> Iterator[str]:
+    """Bring each member's later decisions from `home` to the backup's `copy`, and yield what its staff must know."""
+    kept, lost = list[str](), list[str]()
+    for member in plan.members:
+        newer, restored, is_intact = home.organisation(member.name), copy.organisation(member.name), False
+        with suppress(OSError, ProfileError):  # The folder is being replaced, so anything in it may be damaged.
+            if network_digest(home, plan) == backup.network:
+                is_intact = _keep_decisions_of(member.name, home, copy)
+                if changed := later_decisions.changed_settings(newer, restored):
+                    yield (
+                        f"These files of {member.name} go back to the backup: {', '.join(changed)}. Repeat any later "
+                        "changes to them before the service starts."
+                    )
+        (kept if is_intact else lost).append(member.name)
+    if kept:
+        yield (
+            f"The later refusals, withdrawals, erasures and history of analyses in the folder of {', '.join(kept)} are "
+            "kept. Later approvals must be given again."
+        )
+    if lost:
+        yield (
+            f"The newer folder of {', '.join(lost)} is gone or damaged. Before the service or any job starts, repeat "
+            "what was done since the backup: declined and withdrawn approvals, `data forget`, deleted tables, removed "
+            "colleagues and devices, and stricter rules and assignments. Later analyses are forgotten, so a new one on "
+            "changed records can reveal a patient."
+        )
+
+
+def _keep_decisions_of(member: str, home: Home, copy: Home) -> bool:
+    """Bring one member's later decisions from `home` to `copy`, and return whether all that was read is intact."""
+    newer, restored = home.organisation(member), copy.organisation(member)
+    intact = [later_decisions.keep_refusals(newer, restored), later_decisions.keep_tables_deleted(newer, restored)]
+    private = ParticipantFile.load(restored / "participant.json").private.resolve()
+    for root in (home.root, copy.root):  # A private folder elsewhere is not replaced.
+        if private.is_relative_to(root):
+            place = private.relative_to(root)
+            intact.append(later_decisions.keep_history(home.root / place, copy.root / place))
+    return all(intact)
 
 
 def _set_aside(path: Path) -> Path:

@@ -17,7 +17,9 @@ from fabric_fl.jobs import workflow
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.preconditions import require_willing
+from fabric_fl.jobs.revocation import DataIdentity
 from fabric_fl.learning import ModelDescription, Trainer
+from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import listed
@@ -112,7 +114,7 @@ class JointTask:
             member.notify(note)
         return created
 
-    def run(self, task: Task, trainer: Trainer) -> CommittedModel:
+    def run(self, task: Task, trainer: Trainer, data: Any) -> CommittedModel:
         """Take part with this trainer, and return the last model. The organisation keeps its other trainer.
 
         Raises:
@@ -120,6 +122,7 @@ class JointTask:
         """
         member = copy(self.member)
         member.trainer = trainer
+        member.data = DataIdentity(Sources(data), member.private)
         model = workflow.run(member, task.id, self.options)
         if model.number < task.rounds:
             raise FabricFLError(

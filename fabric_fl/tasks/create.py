@@ -12,6 +12,7 @@ from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
 from fabric_fl.reporting.revoked import revoked_data
+from fabric_fl.tasks.first_model import first_model_warning
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.registration_check import require_enough_registered
@@ -35,7 +36,8 @@ def create_task(
         store: The creator's blob store, from which the other organisations fetch the initial model.
         msp_id: MSP ID of the creator, who pays the reward budget.
         draft: The task to create.
-        notify: Called with each of the `task_notices` and any warning about revoked data. By default they are logged.
+        notify: Called with each of the `task_notices` and any warning about the first model or revoked data. By
+            default they are logged.
 
     Raises:
         LedgerRefused: The contract rejects the specification, or the creator has too few tokens.
@@ -45,6 +47,8 @@ def create_task(
     if draft.request is not None and "data" in draft.spec:
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
+    if warning := first_model_warning(ledger, draft.spec, draft.initial):
+        notify(warning)
     # The model is stored first, so that it is available as soon as the task can be read.
     initial = store.put(draft.initial)
     budget = draft.spec["budget"]

@@ -40,8 +40,8 @@ _UNSEEN = (
     "later rounds cause, or rounding on other hardware."
 )
 _RANDOM = (
-    " The loop also draws random numbers. If it sorts or pads the batch first, they may be the only cause: turn them "
-    "off for this check."
+    ". The loop also draws random numbers. If it sorts or pads the batch first, they may be the only cause, and the "
+    "loop may be correct: turn them off for this check. If the finding stays,"
 )
 
 
@@ -69,24 +69,28 @@ def check_private_loop(model: Any, data: Any, *, fit: Fit, examples: int | None 
         loop = _Loop(model() if is_builder(model) else model, data, fit, examples, fields)
     samples, replaced, removed = _neighbouring_samples(loop.records, loop.largest_batch)
     loop.run(samples)  # This run has dropout and compiled code, and so fails if a task would.
-    with _without_warnings(), torch.compiler.set_stance("force_eager"), same_noise_for_each_row():
+    widths: list[int] = []
+    with _without_warnings(), torch.compiler.set_stance("force_eager"), same_noise_for_each_row(widths):
         usual = loop.run(samples)
+        usual_widths = widths.copy()
 
         def is_different(seed: int) -> bool:
             return any(map(_count_new, loop.run(samples, seed), usual))
 
         after_replacing = loop.run(replaced)
         changed = list(map(max, map(_count_new, after_replacing, usual), map(_count_new, usual, after_replacing)))
+        widths.clear()
         shifted = list(map(_count_new, loop.run(removed), usual))
+        is_drawn_by_position = widths != usual_widths  # The batch may be the last axis of the noise.
         has_finding = max(changed) > 1 or any(shifted)
         if has_finding and is_different(seed=0):
             raise AssertionError(
                 "The loop cannot be measured, because two runs with the same records and seeds give other gradients. "
                 "Draw random numbers from the global generators or from `job.seed`, and keep no state outside `fit`."
             )
-        is_random = has_finding and is_different(seed=1)
+        is_random = has_finding and (is_drawn_by_position or is_different(seed=1))
     if max(changed) > 1:
-        raise AssertionError(_finding("Replacing", [count - 1 for count in changed], samples) + _RANDOM * is_random)
+        raise AssertionError(_finding("Replacing", [count - 1 for count in changed], samples, is_random=is_random))
     if any(shifted) and not is_random:
         raise AssertionError(_finding("Removing", shifted, samples))
     if not any(changed):
@@ -162,10 +166,11 @@ def _count_new(gradients: Array, known: Array) -> int:
     return len(gradients) - int((~is_free).sum())
 
 
-def _finding(change: str, counts: Sequence[int], samples: Sequence[Array]) -> str:
+def _finding(change: str, counts: Sequence[int], samples: Sequence[Array], *, is_random: bool = False) -> str:
     step = int(np.argmax(counts))
     return (
-        f"{change} one of {len(samples[step])} records changed the gradient of {counts[step]} of the others, so a "
+        f"{change} one of {len(samples[step])} records changed the gradient of {counts[step]} of the others"
+        f"{_RANDOM if is_random else ', so'} a "
         "task's epsilon would not hold for this loop. Compute each record's input and loss from that record only, and "
         "take their plain mean. `fabric-fl docs own-code-rules` lists the usual causes, such as mixup."
     )

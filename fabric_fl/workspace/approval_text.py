@@ -214,7 +214,7 @@ def statement(
             _who_could_learn_what(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], preview)
         ),
         earlier=(
-            *(joined or ["No earlier question used your records."]),
+            *(joined or ["No earlier question on this ledger used your records."]),
             *map(_capitalise_and_add_full_stop, across_tasks),
             *warnings,
         ),
@@ -338,7 +338,11 @@ def _sentences_on_data_sent(task: Task, member: str, preview: DisclosurePreview 
         if compares_own_update(task, member):
             yield "Once, unmasked: how much better your own update does on these records than the others' updates."
     if task.privacy is not None:
-        yield f"Noise hides single records. It is paid from your privacy budget for {task.purpose}."
+        yield f"Noise hides single records in your updates. It is paid from your privacy budget for {task.purpose}."
+        yield (
+            "The privacy budget covers only your updates: not the creator's first model, any count of records, or what "
+            "is measured on held-out records."
+        )
 
 
 def _sentences_on_linked_data_sent(preview: DisclosurePreview | None) -> Iterator[str]:
@@ -402,7 +406,13 @@ def _who_could_learn_what(
     if task.masking is None:
         yield OUTSIDE, "Each update, if they can read your blob store or that of a validator."
     else:
-        yield OUTSIDE, "Nothing, unless a member passes on results."
+        yield (
+            OUTSIDE,
+            (
+                "What a member passes on. An audit export has the ledger's records of all tasks. A model file can have "
+                "the initial counts and an analysis's totals."
+            ),
+        )
 
 
 def _mapping_sentences(reading: ReadingOptions) -> Iterator[str]:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import os
 import secrets
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from hlf.osutil import portability
@@ -81,3 +81,17 @@ def sync(path: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def sync_tree(folder: Path, skipped: Collection[str] = ()) -> None:
+    """Flush a folder's files and subfolders to disk, except the subfolders with a name in `skipped`."""
+    for parent, folders, names in os.walk(folder):
+        folders[:] = [name for name in folders if name not in skipped]
+        for file in (Path(parent, name) for name in names):
+            with suppress(FileNotFoundError, PermissionError):  # Another process may own it, or have deleted it.
+                if file.is_file():
+                    sync(file)
+        with suppress(FileNotFoundError):
+            sync(Path(parent))
+    with suppress(PermissionError):
+        sync(folder.parent)

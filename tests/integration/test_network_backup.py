@@ -283,7 +283,7 @@ def test_a_ledger_in_memory_has_no_backup():
     [
         *((content, "backup.json is damaged") for content in (b"", b"[]", b"\xff", b'{"schema": 1}')),
         *((field, "backup.json is damaged") for field in ({"made": "May"}, {"height": "1"}, {"has_orderers": "no"})),
-        ({"schema": 2}, "a later release made this backup"),
+        ({"schema": 3}, "a later release made this backup"),
     ],
 )
 def test_a_damaged_record_stops_both_commands_before_they_change_anything(damage, why):

@@ -28,6 +28,7 @@ from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.cohort_difference import CohortDifference, RecordChoice
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
+from fabric_fl.learning.disclosure.history_store import legacy_record
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
@@ -154,6 +155,7 @@ def select_records(
             notices.append(" ".join(filter(None, (study.strict_sentence, price, WITHOUT_STRICT))))
     if begun is None:
         notices += _newcomer_warnings(task, records, read, categorical, studies)
+        notices += studies.subgroup_warnings(name_of(task), read)
     if isinstance(study, Trees) and held_out is not None:
         held_out = study.with_outcome(study.eligible(held_out))
     corrected = 0 if choice is None else choice.corrected
@@ -347,8 +349,7 @@ def _legacy_digest(task: TrainingTask, private: Path) -> str | None:
 
     Older releases saved the digest in the organisation's private folder when an analysis began.
     """
-    name = hashlib.sha256(f"{task.architecture}\n{task.data}".encode()).hexdigest()
-    file = private / "studies" / f"{name}.json"
+    file = legacy_record(private, task.architecture, task.data)
     return str(json.loads(file.read_text(encoding="utf-8"))["records"]) if file.exists() else None
 
 

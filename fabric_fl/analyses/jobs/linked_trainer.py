@@ -140,8 +140,8 @@ class LinkedTrainer:
             studies = self._studies.about(patients)
             choice = studies.choose(study, read, least)
             studies.begin(study, task.id, read.take(choice.taken), least, compare=False)
-        if choice.why:
-            logger.warning("%s", choice.why)
+        for notice in filter(None, (choice.why, *studies.subgroup_warnings(study, read.take(choice.taken)))):
+            logger.warning("%s", notice)
         return records.take(choice.taken)
 
     def _require_same(self, task: TrainingTask, holder_input: HolderInput) -> None:

@@ -39,7 +39,8 @@ def backup(folder: Path, home: Path, out: Output) -> None:
 def restore(folder: Path, rewind: bool, no_wait: bool, home: Path, out: Output) -> None:
     """Start this site from the backup in FOLDER, and catch up with the other members.
 
-    The network's present folder is kept under another name. Your orderer rejoins once a majority has signed that, which
+    The backup's files are checked first. The network's present folder is kept under another name, and its later
+    refusals, withdrawals and erasures stay in force. Your orderer rejoins once a majority has signed that, which
     their services do automatically.
     """
     from fabric_fl.network import restore as restoring

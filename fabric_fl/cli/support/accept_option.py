@@ -8,6 +8,8 @@ from typing import Any, TypeVar
 
 import click
 
+from fabric_fl._waivers import CHECKS
+
 F = TypeVar("F", bound=Callable[..., Any])
 
 
@@ -19,11 +21,12 @@ def with_accept(checks: dict[str, str]) -> Callable[[F], F]:
     Args:
         checks: By the name of each check, a description of what the user accepts by waiving it, for the help.
     """
+    usual = [name for name in checks if name in CHECKS]
 
     def decorate(command: F) -> F:
         @wraps(command)
         def accepting(accept: bool, accept_only: tuple[str, ...], **others: Any) -> Any:
-            return command(accept=tuple(checks) if accept else accept_only, **others)
+            return command(accept=(*usual, *accept_only) if accept else accept_only, **others)
 
         meanings = "; ".join(f"{name}: {meaning}" for name, meaning in checks.items())
         only = click.option(
@@ -33,7 +36,7 @@ def with_accept(checks: dict[str, str]) -> Callable[[F], F]:
             metavar="CHECK",
             help=f"Continue although this check fails. {meanings}.",
         )
-        every = click.option("--accept", is_flag=True, help="Waive all of these checks.")
+        every = click.option("--accept", is_flag=True, help=f"Waive {' and '.join(usual)}.")
         decorated: F = only(every(accepting))  # type: ignore[assignment]
         return decorated
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from fabric_fl.learning.base_trainer import BaseTrainer
+from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.factory import load_npz
 from fabric_fl.learning.registry import make_trainer
 
@@ -24,7 +26,10 @@ def trainer_for(kind: str, data: Path, holdout: Path | float | None, reading: Re
         ModelError: No trainer is known for the kind (FL-MODEL-KIND).
     """
     examples, held_out = load_npz(data), load_npz(holdout, held_out=True)
-    return make_trainer(kind, examples, held_out, **({"reading": reading} if isinstance(examples, Path) else {}))
+    trainer = make_trainer(kind, examples, held_out, **({"reading": reading} if isinstance(examples, Path) else {}))
+    if isinstance(trainer, BaseTrainer):
+        trainer.given_sources = Sources(data, holdout)  # An .npz file is declared as a file, not as its arrays.
+    return trainer
 
 
 def devices_trainer(

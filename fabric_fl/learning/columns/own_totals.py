@@ -126,6 +126,7 @@ class OwnTotals(NoData):
                 listed = ", ".join(names[:_NAMED]) + (f" and {len(names) - _NAMED} more" if names[_NAMED:] else "")
                 notices.append(f"In {self._task}, your organisation adds nothing to {listed}: {why}.")
         sent = {key: read.columns[key] for key, is_filled in zip(self._keys, filled, strict=True) if is_filled}
+        notices += self._guard.subgroup_warnings(self._study, RecordHashes(sent, read.people))
         return RecordHashes(sent, read.people), choice.taken, filled, notices
 
     def _require_filled_as_before(self, filled: Mask) -> None:

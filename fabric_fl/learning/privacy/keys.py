@@ -16,6 +16,7 @@ from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from hlf.osutil.atomic_write import read_or_create_secret
 
+DECLARING_KEY = "declarations.key"
 _BYTES = 32
 
 
@@ -63,7 +64,12 @@ def declaring_key(private: Path) -> bytes:
 
     The key is created on the first call. It serves no other purpose, so an auditor may be given it to check the hashes.
     """
-    return _read_or_create_key(private / "declarations.key")
+    return _read_or_create_key(private / DECLARING_KEY)
+
+
+def has_declaring_key(private: Path) -> bool:
+    """Return whether the key of declarations exists, as it does once data were declared from this folder."""
+    return (private / DECLARING_KEY).exists()
 
 
 def _read_or_create_key(file: Path) -> bytes:

@@ -25,7 +25,7 @@ from hlf.ca import CAClient, CAError
 from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 from hlf.mspdir import make_private, write_msp_dir, write_private
-from hlf.osutil.atomic_write import read_or_create_secret, write_atomically
+from hlf.osutil.atomic_write import read_or_create_secret, sync, sync_tree, write_atomically
 
 ALL_ROLES = "trainer,validator,coordinator,auditor,admin"
 _ALREADY_REGISTERED = 74
@@ -138,6 +138,7 @@ def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> 
     missing = [enrolment for enrolment in wanted if not enrolment.is_done()]
     if not missing:
         return
+    sync_tree(layout.node(authority.name))  # The CA does not sync its own key.
     described = authority_of(authority, layout)
     client = CAClient(described, authority.msp_id, timeout=30)
     assert described.registrar is not None
@@ -199,4 +200,6 @@ def write_dir_atomically(path: Path, write: Callable[[Path], object]) -> None:
     shutil.rmtree(temporary, ignore_errors=True)
     make_private(temporary.parent)
     write(temporary)
+    sync_tree(temporary)
     temporary.rename(path)
+    sync(path.parent)

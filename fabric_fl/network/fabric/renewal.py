@@ -33,7 +33,7 @@ from fabric_fl.network.plan import load
 from fabric_fl.network.runner import Runner, runner_of
 from fabric_fl.network.store.served import served_stores
 from hlf.ca import CAClient, CAUnavailable
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import sync_tree, write_atomically
 from hlf.osutil.polling import poll_until
 
 _SECONDS = 120.0  # for a restarted node to respond
@@ -140,6 +140,7 @@ class _Renewer:
             return
         path.unlink(missing_ok=True)
         self._restart(authority.name, lambda: self._is_responding(authority))
+        sync_tree(path.parent)
         self._renewed.append(path)
 
     def _renew_enrolments(self, authority: Authority) -> None:
@@ -160,7 +161,7 @@ class _Renewer:
                     hosts=hosts_of(certificate) if profile else (),
                     key=read_key(key),
                 )
-                write_atomically(certificate, signer.identity.certificate_pem)
+                write_atomically(certificate, signer.identity.certificate_pem, durable=True)
                 self._renewed.append(certificate)
 
     def _is_valid_long_enough(self, path: Path) -> bool:

@@ -189,7 +189,7 @@ def test_data_forget_erases_a_patient_only_when_the_analysis_has_ended(call, cli
 
     ledger.cancel_task("heart")
     ledger.abort("heart", 1)
-    assert call("data", "forget", "P7").stdout == "P7: deleted from what is kept of heart.\n"
+    assert call("data", "forget", "P7").stdout.startswith("The patient is deleted from what is kept of heart. Your")
     assert len(DifferencingGuard(hospital.private).copy()) == 59
 
 

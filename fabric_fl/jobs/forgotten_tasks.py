@@ -1,0 +1,118 @@
+"""Find the tasks in which, by the ledger, an organisation has sent totals that its private folder does not know.
+
+The history of analyses is the only memory of the ten-patient rule, and an older or a new folder lacks part of it. A job
+lists the organisation's joins of masked tasks. It reads an old task only once, and only if the folder lacks it.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+
+from fabric_fl._waivers import FORGOTTEN_TASKS, how_to_waive, waived
+from fabric_fl.data import DataSpec
+from fabric_fl.data.words import heading
+from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.freeing import freeing_record
+from fabric_fl.jobs.journal import Journal
+from fabric_fl.learning.columns.plan import ColumnPlan
+from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, AnalysisHistory, legacy_record
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger.display_names import listed
+from fabric_fl.tasks.taskgroup import BENEFIT, COLUMNS, EVALUATION, has_rounded_counts
+from fl_chaincode.records import RUNNING, Masking, Reveal, Task
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+_NAMED = 5  # A message names at most so many tasks.
+
+
+def require_no_forgotten_tasks(context: JobContext) -> None:
+    """Stop an analysis that shares a column with a forgotten task, and warn any other task, until the user accepts.
+
+    Raises:
+        DataError: The difference from a forgotten task could reveal a patient (FL-DATA-FORGOTTEN).
+    """
+    task, forgotten = context.task, _forgotten(context)
+    if not forgotten or context.ledger.head(task.id).status != RUNNING:
+        return
+    own = set(_columns(task)) if _is_analysis(task) or has_rounded_counts(task.id) else set()
+    sharing = [name for name, columns in forgotten.items() if own.intersection(columns)]
+    names = _some([*dict.fromkeys((*sharing, *forgotten))])
+    finding = f"private folder is older than the ledger: it does not know which records took part in {names}"
+    risk = "If a few of them have changed since, the difference of two results can reveal these."
+    remedy = f"Put back a newer `studies` folder, or accept this once with {how_to_waive(FORGOTTEN_TASKS)}."
+    if FORGOTTEN_TASKS in waived(context.options.accept):
+        for name in forgotten:
+            AnalysisHistory(context.private).mark_known(name)
+        context.notify(f"Your {finding}. {risk} You have accepted this, and are not asked again.")
+    elif sharing:
+        raise DataError(f"your {finding}", code="FL-DATA-FORGOTTEN", remedy=f"Nothing was sent. {risk} {remedy}")
+    else:
+        context.notify(f"Your {finding}. {risk} {remedy}")
+
+
+def note_sending(context: JobContext) -> None:
+    """Note that this folder computes the task's totals, because not every such task enters the history."""
+    if context.task.masking is not None or context.task.model.kind == COLUMNS:
+        AnalysisHistory(context.private).mark_known(context.task.id)
+
+
+def _forgotten(context: JobContext) -> dict[str, list[str]]:
+    """Return the columns of each forgotten task, by its ID."""
+    ledger, me, history = context.ledger.tolerant(), context.msp_id, AnalysisHistory(context.private)
+    joined = {each.task for each in ledger.records(Masking, {"participant": me}, hint=me)}
+    if _is_analysis(context.task):  # Statistics of columns are the only analysis that may lack masks.
+        joined |= {each.id for each in ledger.tasks(hint=COLUMNS) if each.model.kind == COLUMNS and me in each.trainers}
+    if context.task.masking is not None and not context.journal.masking_path.exists():
+        joined.discard(context.task.id)  # Without its key, the job sends nothing, and says so.
+    unknown = joined and joined - history.known_tasks()
+    if not unknown:
+        return {}
+    file, stored = context.private / FORGOTTEN_FILE, {}
+    with suppress(OSError, ValueError):  # The file only saves queries.
+        stored = json.loads(file.read_bytes())
+    forgotten = {name: stored[name] for name in unknown if name in stored}
+    for name in unknown - forgotten.keys():
+        has_ended = ledger.head(name).status != RUNNING
+        if not any(ledger.records(Reveal, {"task": name, "participant": me}, page_size=1)):
+            if has_ended:
+                history.mark_known(name)
+        elif _is_known_from_earlier_release(context, task := ledger.task(name)):
+            history.mark_known(name)
+        else:
+            forgotten[name] = _columns(task)
+    if forgotten != stored:
+        write_atomically(file, json.dumps(forgotten), mode=PRIVATE)
+    # Another job of this folder may have sent its first totals meanwhile.
+    return {name: forgotten[name] for name in sorted(forgotten.keys() - history.known_tasks())}
+
+
+def _is_known_from_earlier_release(context: JobContext, task: Task) -> bool:
+    """Return whether the folder has what a release without `note_sending` has stored of a task."""
+    private = context.private
+    if _is_analysis(task) and task.crossing is None:
+        return legacy_record(private, task.model.architecture, task.data).exists()
+    if not (private / task.id).is_dir():
+        return False
+    return bool(Journal(private, task.id).round_folders()) or freeing_record(private, task.id).exists()
+
+
+def _is_analysis(task: Task) -> bool:
+    return bool(kind_of(task.model.kind).results) and task.model.kind not in (BENEFIT, EVALUATION)
+
+
+def _columns(task: Task) -> list[str]:
+    """Return the names of a task's columns, as the history compares them; none if it trains on arrays."""
+    with suppress(FabricFLError):  # A later release may have written the schema.
+        if task.model.kind == COLUMNS:
+            return [heading(name) for name in ColumnPlan.from_text(task.model.architecture).columns]
+        if task.data is not None:
+            return [heading(column.name) for column in DataSpec.from_text(task.data).schema.columns]
+    return []
+
+
+def _some(names: Sequence[str]) -> str:
+    return listed([*names[:_NAMED], f"{len(names) - _NAMED} more"] if names[_NAMED:] else names)

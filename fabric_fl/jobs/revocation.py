@@ -1,0 +1,160 @@
+"""Keep a job from using data whose declaration the organisation has revoked.
+
+A round records the organisation's newest declaration, whatever data its job has. So the job itself compares the digests
+of its data with the revoked declarations.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import cached_property
+from numbers import Real
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from fabric_fl.learning.datasets.sources import Sources
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.no_data import NoData
+from fabric_fl.learning.privacy.keys import has_declaring_key
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.tasks.declarations import possible_digests
+from fl_chaincode.records import RUNNING, Declaration
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+if TYPE_CHECKING:
+    from fabric_fl.jobs.context import JobContext
+    from fabric_fl.ledger.status import TaskStatus
+
+_FILE = "data-digests.json"
+_RESTART = (
+    "Declare the data that you may use, and start the job again with those. To only validate, start it without data."
+)
+
+
+class DataIdentity:
+    """What identifies a trainer's data, as they were when the organisation began to use that trainer.
+
+    Attributes:
+        sources: The data as the user gave them.
+        assumed: By purpose, the digest of the declaration that was valid at the first job, if one was. It stands for
+            data that match no declaration, such as those that own code reads.
+        notices: What the user has been told about these data.
+    """
+
+    def __init__(self, sources: Sources, private: Path) -> None:
+        self.sources, self._private = sources, private
+        self.assumed: dict[str, tuple[str, ...]] = {}
+        self.notices: set[str] = set()
+        self.hash_if_declared()
+
+    def hash_if_declared(self) -> bool:
+        """Compute the digests before a file is replaced, if this folder has declared data; return whether it has."""
+        return has_declaring_key(self._private) and bool(self.digests)
+
+    @cached_property
+    def digests(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """The digests that a declaration of the training data could have, and those for a separate holdout."""
+        return possible_digests(self.sources.data, self._private), possible_digests(self.sources.holdout, self._private)
+
+
+class RevocationCheck:
+    """Stops a job that would use revoked data. A task without a purpose obeys the revocations for every purpose."""
+
+    def __init__(self, context: JobContext) -> None:
+        self._context, self._identity = context, context.organisation.data
+        self._file = context.private / context.task.id / _FILE
+        self._has_data = type(context.organisation.trainer) is not NoData
+        self._has_revoked = False
+        self._round = 0
+        self._passed: set[tuple[bool, int]] = set()
+
+    def require_at_start(self) -> None:
+        """Raise DataError if a running task is given revoked data, or is an analysis that began with such data."""
+        context, purpose = self._context, self._context.task.purpose
+        if not self._has_data:
+            return
+        self._identity.hash_if_declared()
+        if purpose is not None and purpose not in self._identity.assumed:
+            newest = context.ledger.newest_declaration(context.msp_id, purpose)
+            self._identity.assumed[purpose] = () if newest is None or newest.revoked else (newest.digest,)
+        self._has_revoked = bool(self._revoked())
+        if self._has_revoked and context.ledger.head(context.task.id).status == RUNNING:
+            self.require_unrevoked()
+
+    def observe(self, status: TaskStatus) -> None:
+        """Check once in each round the data that are used outside training: to score, or in a linked analysis."""
+        if status.finished or status.round.number == self._round:
+            return
+        is_linked, holdout = status.task.crossing is not None, self._identity.sources.holdout
+        if is_linked or (holdout is not None and self._context.msp_id in status.round.validators):
+            self.require_unrevoked(is_holdout_only=not (is_linked or isinstance(holdout, Real)))
+        self._round = status.round.number
+
+    def require_unrevoked(self, *, is_holdout_only: bool = False) -> None:
+        """Raise DataError if the job's data are revoked, and notify the user if it cannot be told whether they are."""
+        task, identity = self._context.task, self._identity
+        if not (self._has_data and (identity.hash_if_declared() or task.purpose or self._has_revoked)):
+            return
+        revoked = self._revoked()
+        if not revoked or (is_holdout_only, len(revoked)) in self._passed:
+            return
+        data, holdout = identity.digests
+        if not is_holdout_only:
+            if not self._is_validly_declared(data, "this job's data are those of", _RESTART):
+                self._is_validly_declared(
+                    identity.assumed.get(task.purpose or "", ()), "this job began under", _RESTART
+                )
+                self._notify_once(
+                    f"Your organisation has revoked {_name(revoked[-1])}. This job's data match no declaration, so it "
+                    "cannot check whether they hold revoked records. Check that yourself, and declare them."
+                )
+            remedy = f"An analysis cannot change its records. Ask the creator to run `fabric-fl task cancel {task.id}`."
+            self._is_validly_declared(self._first_digests(), f"{task.id} began with the data of", remedy)
+        self._is_validly_declared(holdout, "this job's held-out records are those of", _RESTART)
+        self._passed.add((is_holdout_only, len(revoked)))
+
+    def remember_first_data(self) -> None:
+        """Store the digests of an analysis's data, because a job with other data would continue with a stored copy."""
+        is_analysis = kind_of(self._context.task.model.kind).results
+        if is_analysis and self._identity.hash_if_declared() and not self._file.exists():
+            write_atomically(self._file, json.dumps(self._identity.digests[0]), mode=PRIVATE, durable=True)
+
+    def _first_digests(self) -> list[str]:
+        with suppress(FileNotFoundError):
+            return list(json.loads(self._file.read_bytes()))
+        return []
+
+    def _is_validly_declared(self, digests: Iterable[str], subject: str, remedy: str) -> bool:
+        """Return whether a declaration has one of the digests; raise DataError if a purpose's newest one is revoked."""
+        found = [each for digest in digests for each in self._declarations(digest) if each.digest == digest]
+        newest = {each.purpose: each for each in sorted(found, key=lambda each: each.number)}
+        for each in newest.values():
+            if each.revoked:
+                raise DataError(f"{subject} {_name(each)}, which is revoked", code="FL-DATA-REVOKED", remedy=remedy)
+        for each in found:
+            if each.revoked:
+                self._notify_once(
+                    f"The revoked data of {_name(each)} were declared again, so this job may use them. To prevent "
+                    f"that, run `fabric-fl participant revoke {each.purpose} {newest[each.purpose].number}`."
+                )
+        return bool(found)
+
+    def _revoked(self) -> list[Declaration]:
+        return [each for each in self._declarations('"revoked":true') if each.revoked]
+
+    def _declarations(self, hint: str) -> Iterable[Declaration]:
+        context, purpose = self._context, self._context.task.purpose
+        where = {"participant": context.msp_id} | ({} if purpose is None else {"purpose": purpose})
+        # The job's own copy of the ledger may lag behind a revocation.
+        return context.organisation.ledger.records(Declaration, where, hint=hint)
+
+    def _notify_once(self, notice: str) -> None:
+        if notice not in self._identity.notices:
+            self._identity.notices.add(notice)
+            self._context.notify(notice)
+
+
+def _name(declaration: Declaration) -> str:
+    return f"declaration {declaration.number} for {declaration.purpose}"

@@ -14,13 +14,13 @@ from fabric_fl._waivers import Accept
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
+from fabric_fl.jobs.data_identity import DataIdentity
 from fabric_fl.jobs.dismissal import Dismissal, Suspensions
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.lost_state import LostState
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.jobs.retry import LedgerOutage
-from fabric_fl.jobs.revocation import DataIdentity, RevocationCheck
 from fabric_fl.jobs.seeds import Seeds
 from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer, TrainingTask
@@ -241,7 +241,6 @@ class JobContext:
         ledger: The ledger client. While the job runs, it may be one that reads from a local copy of the ledger.
         trainer: The organisation's `Trainer` object, wrapped in an adapter if the task's model needs one.
         seeds: The seeds for that trainer.
-        revocation: Stops the job if its data are revoked.
         suspensions: Tells whether awaited organisations can no longer act.
         approval: The digest of the task description that the organisation's staff approved, or None. It is recorded on
             the ledger when the organisation joins the task.
@@ -267,7 +266,6 @@ class JobContext:
         self.weights = Weights(self.ledger, task.id)
         self.suspensions = Suspensions(organisation.ledger.participants)
         self.approval = options.approval
-        self.revocation = RevocationCheck(self)
         self.unmasked: Float32 | None = None
 
     @property

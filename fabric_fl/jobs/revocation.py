@@ -9,54 +9,20 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable
 from contextlib import suppress
-from functools import cached_property
 from numbers import Real
-from pathlib import Path
-from typing import TYPE_CHECKING
 
-from fabric_fl.learning.datasets.sources import Sources
+from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.no_data import NoData
-from fabric_fl.learning.privacy.keys import has_declaring_key
 from fabric_fl.learning.registry import kind_of
-from fabric_fl.tasks.declarations import possible_digests
+from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.records import RUNNING, Declaration
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
-
-if TYPE_CHECKING:
-    from fabric_fl.jobs.context import JobContext
-    from fabric_fl.ledger.status import TaskStatus
 
 _FILE = "data-digests.json"
 _RESTART = (
     "Declare the data that you may use, and start the job again with those. To only validate, start it without data."
 )
-
-
-class DataIdentity:
-    """What identifies a trainer's data, as they were when the organisation began to use that trainer.
-
-    Attributes:
-        sources: The data as the user gave them.
-        assumed: By purpose, the digest of the declaration that was valid at the first job, if one was. It stands for
-            data that match no declaration, such as those that own code reads.
-        notices: What the user has been told about these data.
-    """
-
-    def __init__(self, sources: Sources, private: Path) -> None:
-        self.sources, self._private = sources, private
-        self.assumed: dict[str, tuple[str, ...]] = {}
-        self.notices: set[str] = set()
-        self.hash_if_declared()
-
-    def hash_if_declared(self) -> bool:
-        """Compute the digests before a file is replaced, if this folder has declared data; return whether it has."""
-        return has_declaring_key(self._private) and bool(self.digests)
-
-    @cached_property
-    def digests(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """The digests that a declaration of the training data could have, and those for a separate holdout."""
-        return possible_digests(self.sources.data, self._private), possible_digests(self.sources.holdout, self._private)
 
 
 class RevocationCheck:
@@ -66,9 +32,7 @@ class RevocationCheck:
         self._context, self._identity = context, context.organisation.data
         self._file = context.private / context.task.id / _FILE
         self._has_data = type(context.organisation.trainer) is not NoData
-        self._has_revoked = False
         self._round = 0
-        self._passed: set[tuple[bool, int]] = set()
 
     def require_at_start(self) -> None:
         """Raise DataError if a running task is given revoked data, or is an analysis that began with such data."""
@@ -79,8 +43,8 @@ class RevocationCheck:
         if purpose is not None and purpose not in self._identity.assumed:
             newest = context.ledger.newest_declaration(context.msp_id, purpose)
             self._identity.assumed[purpose] = () if newest is None or newest.revoked else (newest.digest,)
-        self._has_revoked = bool(self._revoked())
-        if self._has_revoked and context.ledger.head(context.task.id).status == RUNNING:
+        self._identity.has_revocations = self._first_revoked() is not None
+        if self._identity.has_revocations and context.ledger.head(context.task.id).status == RUNNING:
             self.require_unrevoked()
 
     def observe(self, status: TaskStatus) -> None:
@@ -95,10 +59,9 @@ class RevocationCheck:
     def require_unrevoked(self, *, is_holdout_only: bool = False) -> None:
         """Raise DataError if the job's data are revoked, and notify the user if it cannot be told whether they are."""
         task, identity = self._context.task, self._identity
-        if not (self._has_data and (identity.hash_if_declared() or task.purpose or self._has_revoked)):
+        if not (self._has_data and (identity.hash_if_declared() or task.purpose or identity.has_revocations)):
             return
-        revoked = self._revoked()
-        if not revoked or (is_holdout_only, len(revoked)) in self._passed:
+        if (revoked := self._first_revoked()) is None:
             return
         data, holdout = identity.digests
         if not is_holdout_only:
@@ -107,13 +70,12 @@ class RevocationCheck:
                     identity.assumed.get(task.purpose or "", ()), "this job began under", _RESTART
                 )
                 self._notify_once(
-                    f"Your organisation has revoked {_name(revoked[-1])}. This job's data match no declaration, so it "
-                    "cannot check whether they hold revoked records. Check that yourself, and declare them."
+                    f"Your organisation has revoked data for {revoked.purpose}. This job's data match no declaration, "
+                    "so it cannot check whether they hold revoked records. Check that yourself, and declare them."
                 )
             remedy = f"An analysis cannot change its records. Ask the creator to run `fabric-fl task cancel {task.id}`."
             self._is_validly_declared(self._first_digests(), f"{task.id} began with the data of", remedy)
         self._is_validly_declared(holdout, "this job's held-out records are those of", _RESTART)
-        self._passed.add((is_holdout_only, len(revoked)))
 
     def remember_first_data(self) -> None:
         """Store the digests of an analysis's data, because a job with other data would continue with a stored copy."""
@@ -141,14 +103,14 @@ class RevocationCheck:
                 )
         return bool(found)
 
-    def _revoked(self) -> list[Declaration]:
-        return [each for each in self._declarations('"revoked":true') if each.revoked]
+    def _first_revoked(self) -> Declaration | None:
+        return next((each for each in self._declarations('"revoked":true', page_size=1) if each.revoked), None)
 
-    def _declarations(self, hint: str) -> Iterable[Declaration]:
+    def _declarations(self, hint: str, page_size: int = 100) -> Iterable[Declaration]:
         context, purpose = self._context, self._context.task.purpose
         where = {"participant": context.msp_id} | ({} if purpose is None else {"purpose": purpose})
         # The job's own copy of the ledger may lag behind a revocation.
-        return context.organisation.ledger.records(Declaration, where, hint=hint)
+        return context.organisation.ledger.records(Declaration, where, page_size=page_size, hint=hint)
 
     def _notify_once(self, notice: str) -> None:
         if notice not in self._identity.notices:

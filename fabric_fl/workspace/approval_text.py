@@ -43,6 +43,10 @@ _MAX_LISTED_COLUMNS = 8
 _MASKED = (
     "All of these are masked: random numbers hide them, and cancel out when the totals of all organisations are added."
 )
+_NONE_JOINED = (
+    "Your organisation has joined no earlier question on this ledger. Initial counts, and training that starts at "
+    "once, are not listed here."
+)
 OTHERS, TOGETHER = "Any other member, acting alone", "Several members, if they collude"
 KNOWING, OUTSIDE = "A person who knows a patient very well", "Anyone outside the consortium"
 
@@ -214,7 +218,7 @@ def statement(
             _who_could_learn_what(task, [(who, named(clause, names, ids=False)) for who, clause in learnt], preview)
         ),
         earlier=(
-            *(joined or ["No earlier question on this ledger used your records."]),
+            *(joined or [_NONE_JOINED]),
             *map(_capitalise_and_add_full_stop, across_tasks),
             *warnings,
         ),

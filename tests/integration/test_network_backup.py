@@ -16,7 +16,7 @@ from standing import pids, run
 from fabric_fl import network
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
-from fabric_fl.network import Consortium
+from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
 from fabric_fl.network.site.programs import ServiceSettings
 
@@ -297,3 +297,51 @@ def test_a_damaged_record_stops_both_commands_before_they_change_anything(damage
     assert why in refused("restore", "backup")
     assert why in refused("backup", "backup")
     assert files(".") == before
+
+
+@pytest.mark.parametrize("damage", ["deleted", "changed", "no list"])
+def test_a_damaged_backup_stops_nothing_and_passes_no_damage_on(damage, monkeypatch):
+    call("backup", "backup")
+    file = Path("backup/current/files.json") if damage == "no list" else COPIED / "key"
+    before = file.stat()
+    file.unlink()
+    if damage == "changed":
+        file.write_text("firsu")
+        os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
+
+    with monkeypatch.context() as patch:
+        patch.setattr(lifecycle, "down", lambda _: pytest.fail("the network was stopped"))
+        assert f"{file.name} is missing, unreadable or changed" in refused("restore", "backup")
+
+    assert "The earlier backup is damaged" in call("backup", "backup").stderr
+    assert (COPIED / "key").read_text() == "first"
+
+
+def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_keys_are_synced(monkeypatch):
+    def write(path, content):
+        Path(path).parent.mkdir(parents=True, exist_ok=True)
+        Path(path).write_text(json.dumps(content))
+
+    desk, synced = Path(".network/org1/desk"), set()
+    write(desk / "files/march/table", "P7")
+    write(desk / "approvals/heart/000001.json", {"what": "approved", "asked": {}})
+    call("backup", "backup")
+    write(record := Path("backup/current/backup.json"), json.loads(record.read_text()) | {"schema": 1})
+    Path("backup/current/files.json").unlink()
+    write(COPIED / "studies/earlier/00000001-ab.table", "P7")
+    shutil.rmtree(desk / "files/march")
+    for number, what in enumerate(("approved", "taken back"), 2):
+        write(desk / f"approvals/heart/{number:06}.json", {"what": what, "asked": {}})
+    write(".network/org1/assignments.yaml", {})
+    write(".network/org2/private/studies/earlier/00000001-ab.npz", "damaged")
+    monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))
+
+    said = call("restore", "backup").stderr
+
+    decisions = [json.loads(file.read_text())["what"] for file in sorted(desk.glob("approvals/heart/0*"))]
+    assert decisions == ["approved", "taken back"]
+    assert b'"P7"' not in files(".network/org1").values()
+    assert not any(Path(".network/org2").rglob("*.npz"))
+    for words in ("without a list", "org1 are kept", ": assignments.yaml.", "org2 is gone or damaged", "revoke again"):
+        assert words in said
+    assert {file.stat().st_ino for file in Path(".network").glob("org*/msp/*/*")} < synced

@@ -84,7 +84,7 @@ class Site:
         stores = {msp_id: BlobStore(folder.absolute() / "blobs") for msp_id, folder in folders.items()}
         members, resources = {}, contextlib.ExitStack()
         for name, msp_id in IDS.items():
-            places = {"private": folders[msp_id] / "private", "store": stores[msp_id], "others": stores}
+            places = {"private": folders[msp_id].absolute() / "private", "store": stores[msp_id], "others": stores}
             ledger = self.chain.client(msp_id)
             me = fl.Participant(msp_id, ledger, worker=shared_worker(), on_wait=self.said.append, **places)
             members[name] = resources.enter_context(me)
@@ -183,7 +183,7 @@ class Site:
                     if error.code != "FL-DATA-FORGOTTEN" or self.draw.random() < 0.5:
                         return
                     self.cohorts.clear()  # The site has said why it cannot protect these.
-            published = members["South"].analysis_table(task).loc["glucose"]
+            published = members["South"].analysis_table(task).iloc[1]  # glucose
         total = sum(self.summed) + sum(map(sum, PARTNERS.values()))
         assert published["known"] * published["mean"] == pytest.approx(total, abs=0.5)
         self.judge_use(file)

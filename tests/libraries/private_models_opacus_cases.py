@@ -355,6 +355,24 @@ def test_the_check_says_so_if_random_numbers_hide_what_a_removal_does():
     assert "Removing one shifts the loop's random numbers" in check_private_loop(Layers, DATA, fit=fit_with(loss))
 
 
+@pytest.mark.parametrize(
+    "noise",
+    [
+        lambda x: torch.randn_like(x[:, :2]).sum(1, keepdim=True),
+        lambda x: torch.distributions.Normal(x, 1).rsample((3,)).mean(0),
+        lambda x: torch.empty_like(x).bernoulli_(x.sigmoid()),
+        lambda x: torch.normal(x, 0.1) + torch.bernoulli(x.sigmoid()) + torch.empty_like(x).uniform_(-1, 1),
+        lambda x: torch.randn(x.shape[::-1]).T,
+    ],
+    ids=["two latent numbers", "several samples", "own probabilities", "parameters", "batch last"],
+)
+def test_the_check_accuses_no_loop_for_its_noise_and_still_finds_mixing(noise):
+    check_private_loop(Layers, DATA, fit=fit_with(lambda net, x, y: plain(net, x + noise(x), y)))
+
+    with pytest.raises(AssertionError, match="changed the gradient"):
+        check_private_loop(Layers, DATA, fit=fit_with(lambda net, x, y: plain(net, x - x.mean(0) + noise(x), y)))
+
+
 def two_orders(net, x, y):
     order = longest_first(x)
     return functional.cross_entropy(net.first(x[:, :4]), y) + functional.cross_entropy(net.head(x[order, :8]), y[order])

@@ -154,8 +154,8 @@ def select_records(
             price = price_of_strict(study, records) if begun is None else price
             notices.append(" ".join(filter(None, (study.strict_sentence, price, WITHOUT_STRICT))))
     if begun is None:
-        notices += _newcomer_warnings(task, records, read, categorical, studies)
         notices += studies.subgroup_warnings(name_of(task), read)
+        notices += _newcomer_warnings(task, records, read, categorical, studies)
     if isinstance(study, Trees) and held_out is not None:
         held_out = study.with_outcome(study.eligible(held_out))
     corrected = 0 if choice is None else choice.corrected

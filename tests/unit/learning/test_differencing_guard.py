@@ -1,6 +1,7 @@
 """The differencing guard: two analyses differ in at least ten of an organisation's patients, or in none."""
 
 from collections import Counter
+from dataclasses import replace
 from itertools import chain, combinations
 
 import numpy as np
@@ -177,6 +178,29 @@ def test_erased_patient_is_deleted_and_still_counts_in_the_difference(tmp_path):
     assert len(studies.copy()) == 59
     # the difference of both studies has him, and nine others with him
     assert len(hospital.send(table.drop(index=7), hospital.task("heart-2"))) == 50
+
+
+def test_data_forget_deletes_a_copy_that_it_cannot_search_and_says_so(call, tmp_path):
+    hospital = Organisation(tmp_path / "org1" / "private", SCHEMA)
+    hospital.send(people(60), hospital.task("heart"))
+    assert DifferencingGuard(hospital.private).copy().groups is None
+
+    for _ in range(2):
+        assert call("data", "forget", "P7").stdout.startswith("The records of heart cannot be searched")
+        assert not any(hospital.private.rglob("*.table"))
+
+
+def test_a_patient_whom_the_analysis_has_excluded_is_erased_from_its_copy(tmp_path):
+    hospital = Organisation(tmp_path, NAMED)
+    hospital.send(people(60), hospital.task("heart"))
+    studies = DifferencingGuard(tmp_path)
+    table, earlier = studies.copy(), next(studies.others())
+    studies.add(
+        "fewer", replace(earlier, task="fewer", read=earlier.read.take(table.groups != fingerprint("P7"))), table
+    )
+
+    assert studies.forget_patient(fingerprint("P7"), lambda _: False) == ("fewer", "heart")
+    assert fingerprint("P7") not in studies.copy("fewer").groups
 
 
 def test_data_forget_erases_a_patient_only_when_the_analysis_has_ended(call, clients, tmp_path):

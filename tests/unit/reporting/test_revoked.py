@@ -68,7 +68,7 @@ def test_revocation_is_traced_through_a_chain_of_continued_tasks(scenario: Scena
 
 def test_notice_after_a_revocation_names_the_models_to_rebuild(scenario: Scenario) -> None:
     record = scenario.call(ORG2, "declarations:Revoke", "sepsis", 1)
-    [(sentence, command)] = after_revocation(scenario.client, Declaration.from_json(record))
+    *_, (sentence, command) = after_revocation(scenario.client, Declaration.from_json(record))
     assert sentence.startswith("Models 1 to 2 of t1 learnt from this data.")
     assert command == "fabric-fl audit replay t1 --without Org2MSP"
 

@@ -93,7 +93,7 @@ def test_the_page_says_what_stays_what_leaves_and_who_could_learn_more(desk, led
     assert together.startswith("St Mary and Uniklinik together can read what you send.")
     # the rows 0, 12, 24, 36 and 48 are those that 2, 3 and 4 divide
     assert "5 with ward: south, smokes: no and sick: yes" in together
-    assert page.earlier == ("No earlier question on this ledger used your records.",)
+    assert [each.partition(" on ")[0] for each in page.earlier] == ["Your organisation has joined no earlier question"]
 
 
 def test_without_an_approval_nobody_takes_part(desk, ledger, part):

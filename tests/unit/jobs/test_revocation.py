@@ -1,0 +1,148 @@
+"""Revoked data reach no round, in whatever form a job gets them."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from network_in_memory import network_in_memory
+from organisations import patients
+
+import fabric_fl as fl
+from fabric_fl.cli.support.dataset import trainer_for
+from fabric_fl.learning import NumpyTrainer, describe_mlp
+from fabric_fl.tasks.declarations import possible_digests
+from fabric_fl.workspace import actions
+from fl_chaincode.records import Reveal
+
+MARCH, APRIL = patients(0), patients(1)
+MODEL = {"w": np.zeros(2, np.float32)}
+REVOKED = "declaration 1 for care, which is revoked"
+
+
+@pytest.fixture
+def said(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    np.savez("march.npz", x=MARCH[0], y=MARCH[1])
+    return []
+
+
+@pytest.fixture
+def me(tmp_path, said):
+    with network_in_memory(tmp_path, said, names=["North"]) as network:
+        yield network["North"]
+
+
+def replace_with_april(me, data=APRIL):
+    me.declare("care", data)
+    return actions.revoke(me.ledger, "care", 1)
+
+
+def sent(me, task="study"):
+    return [each.round for each in me.ledger.records(Reveal, {"task": task, "participant": me.msp_id})]
+
+
+def train(me, data, in_round_2=lambda: None, **fields):
+    def fit(model, job):
+        if job.round == 2:
+            in_round_2()
+        return {"w": model["w"] + 1}
+
+    me.create_task("study", fl.weights_of(MODEL), rounds=3, **fields)
+    return me.train("study", data, examples=40, model=MODEL, fit=fit)
+
+
+@pytest.mark.parametrize("purpose", ["care", None])
+@pytest.mark.parametrize("data", ["march.npz", MARCH, pd.DataFrame(MARCH[0])], ids=["file", "arrays", "DataFrame"])
+def test_a_running_job_stops_and_a_new_one_rejects_the_revoked_data(me, data, purpose):
+    me.declare("care", data)
+    for _ in ("running", "new"):
+        with pytest.raises(fl.FabricFLError, match=REVOKED):
+            train(me, data, lambda: replace_with_april(me), purpose=purpose)
+        assert sent(me) == [1]
+
+
+def test_a_revoked_folder_is_rejected(me, tmp_path):
+    (folder := tmp_path / "packed").mkdir()
+    np.save(folder / "x.npy", MARCH[0])
+    me.ledger.declare("care", 1, digest=possible_digests(folder, me.private)[0], num_examples=40)
+    replace_with_april(me)
+    with pytest.raises(fl.FabricFLError, match=REVOKED):
+        train(me, folder)
+
+
+def test_a_job_stops_although_its_file_was_overwritten_with_valid_data(me):
+    def overwrite():
+        np.savez("march.npz", x=APRIL[0], y=APRIL[1])
+        replace_with_april(me, "march.npz")
+
+    me.declare("care", "march.npz")
+    with pytest.raises(fl.FabricFLError, match=REVOKED):
+        train(me, "march.npz", overwrite)
+    assert train(me, "march.npz").number == 3
+
+
+def test_own_code_that_reads_its_data_stops_with_its_declaration_and_revoke_names_the_job(me):
+    me.declare("care", MARCH)
+    done = []
+    with pytest.raises(fl.FabricFLError, match=f"began under {REVOKED}"):
+        train(me, None, lambda: done.append(replace_with_april(me)), purpose="care")
+    assert sent(me) == [1]
+    assert "If your jobs for study use these data" in done[0].notices[0][0]
+
+
+@pytest.mark.parametrize(
+    ("declared", "data", "notice"),
+    [(APRIL, APRIL, ""), (APRIL, None, "cannot check"), (MARCH, MARCH, "declared again")],
+)
+def test_a_job_with_other_data_goes_on_and_says_what_it_cannot_rule_out(me, said, declared, data, notice):
+    me.declare("care", MARCH)
+    me.ledger.revoke("care", 1)
+    me.declare("care", declared)
+    assert train(me, data, purpose="care").number == 3
+    assert [notice in each for each in said if "revoked" in each] == [True] * bool(notice)
+
+
+def test_a_revocation_for_another_purpose_stops_nothing(me):
+    me.declare("care", MARCH)
+    me.declare("research", MARCH)
+    assert train(me, MARCH, lambda: me.ledger.revoke("care", 1), purpose="research").number == 3
+
+
+@pytest.mark.parametrize("is_command", [False, True])
+def test_a_trainer_that_was_given_to_connect_is_checked(tmp_path, said, is_command):
+    model, file = describe_mlp([4, 1]), tmp_path / "march.npz"
+    trainer = trainer_for(model.kind, file, None) if is_command else NumpyTrainer(MARCH)
+    with network_in_memory(tmp_path, said, [trainer], ["North"]) as network:
+        (me := network["North"]).declare("care", file if is_command else MARCH)
+        replace_with_april(me)
+        me.create_task("study", model, rounds=1)
+        with pytest.raises(fl.FabricFLError, match=REVOKED):
+            me.run("study")
+
+
+def test_revoked_data_are_neither_measured_nor_added_up(me):
+    me.declare("care", MARCH)
+    me.declare("counting", frame := pd.DataFrame({"age": np.arange(40.0)}))
+    me.create_task("study", describe_mlp([4, 1]), rounds=4)
+    with pytest.raises(fl.FabricFLError, match=f"held-out records are those of {REVOKED}"):
+        me.train("study", APRIL, holdout=MARCH, on_round=lambda _: me.ledger.revoke("care", 1))
+    with pytest.raises(fl.FabricFLError, match=REVOKED):
+        me.evaluate_everywhere("test", me.latest("study"), MARCH, masking=False)
+    me.ledger.revoke("counting", 1)
+    with pytest.raises(fl.FabricFLError, match="FL-DATA-REVOKED"):
+        me.column_statistics("ages", frame, masking=False)
+    assert sent(me, "test") == sent(me, "ages") == []
+
+
+def test_an_analysis_does_not_continue_from_what_it_has_stored_of_revoked_data(tmp_path, said):
+    march, april = (pd.DataFrame({"age": np.arange(first, 40.0)}) for first in (0, 1))
+
+    def revoke(step, *_):
+        if step == "submitted":
+            replace_with_april(me, april)
+
+    with network_in_memory(tmp_path, said, names=["North"], on_step=revoke) as network:
+        (me := network["North"]).declare("care", march)
+        for data, why in ((march, "data are those"), (april, "study began with the data")):
+            with pytest.raises(fl.FabricFLError, match=f"{why} of {REVOKED}"):
+                me.column_statistics("study", data, masking=False)
+        assert sent(me) == [1]

@@ -173,7 +173,7 @@ class OrganisationContext:
         `sources` are the data from which it was made, by default those that a built-in trainer has noted.
         """
         self.trainer = trainer
-        self.data = DataIdentity(sources or getattr(trainer, "given_sources", Sources()), self.private)
+        self.data = DataIdentity(sources or getattr(trainer, "given_sources", None) or Sources(), self.private)
         if not isinstance(trainer, NoData):
             self.holdouts.begin()
         if (hold_out := abilities(trainer).hold_out_as_before) is not None:

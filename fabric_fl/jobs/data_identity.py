@@ -17,14 +17,14 @@ class DataIdentity:
         sources: The data as the user gave them.
         assumed: By purpose, the digest of the declaration that was valid at the first job, if one was. It stands for
             data that match no declaration, such as those that own code reads.
-        has_revocations: Whether the latest job has found any revoked declaration when it started.
+        has_declarations: Whether the ledger had any declaration for the latest job, when that started.
         notices: What the user has been told about these data.
     """
 
     def __init__(self, sources: Sources, private: Path) -> None:
         self.sources, self._private = sources, private
         self.assumed: dict[str, tuple[str, ...]] = {}
-        self.has_revocations = False
+        self.has_declarations = False
         self.notices: set[str] = set()
         self.hash_if_declared()
 

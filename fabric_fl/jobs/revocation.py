@@ -43,8 +43,8 @@ class RevocationCheck:
         if purpose is not None and purpose not in self._identity.assumed:
             newest = context.ledger.newest_declaration(context.msp_id, purpose)
             self._identity.assumed[purpose] = () if newest is None or newest.revoked else (newest.digest,)
-        self._identity.has_revocations = self._first_revoked() is not None
-        if self._identity.has_revocations and context.ledger.head(context.task.id).status == RUNNING:
+        self._identity.has_declarations = any(self._declarations("", page_size=1))
+        if self._identity.has_declarations and context.ledger.head(context.task.id).status == RUNNING:
             self.require_unrevoked()
 
     def observe(self, status: TaskStatus) -> None:
@@ -59,7 +59,7 @@ class RevocationCheck:
     def require_unrevoked(self, *, is_holdout_only: bool = False) -> None:
         """Raise DataError if the job's data are revoked, and notify the user if it cannot be told whether they are."""
         task, identity = self._context.task, self._identity
-        if not (self._has_data and (identity.hash_if_declared() or task.purpose or identity.has_revocations)):
+        if not (self._has_data and (identity.hash_if_declared() or task.purpose or identity.has_declarations)):
             return
         if (revoked := self._first_revoked()) is None:
             return

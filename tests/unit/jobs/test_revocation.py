@@ -101,6 +101,13 @@ def test_a_job_with_other_data_goes_on_and_says_what_it_cannot_rule_out(me, said
     assert [notice in each for each in said if "revoked" in each] == [True] * bool(notice)
 
 
+def test_a_running_job_without_the_key_of_its_declaration_says_that_it_cannot_check(me, said):
+    me.declare("care", MARCH)
+    (me.private / "declarations.key").unlink()
+    train(me, MARCH, lambda: me.ledger.revoke("care", 1))
+    assert any("cannot check" in each for each in said)
+
+
 def test_a_revocation_for_another_purpose_stops_nothing(me):
     me.declare("care", MARCH)
     me.declare("research", MARCH)

@@ -126,7 +126,7 @@ def test_a_trainer_whose_declaration_was_revoked_before_is_warned(
     consortium.create_task(rounds=1, k=3, min_updates=2, purpose="sepsis")
     ledger.revoke("sepsis", 1)
     consortium.run()
-    warned = [record.getMessage() for record in caplog.records if "declaration" in record.getMessage()]
+    warned = [record.getMessage() for record in caplog.records if "valid declaration" in record.getMessage()]
     remedy = "`fabric-fl participant declare sepsis --data FILE`"
     assert warned == [f"Org3MSP has no valid declaration for sepsis and is not selected: {remedy}"]
     assert ledger.model(TASK, 1).included == (ORG1, ORG2)

@@ -542,7 +542,7 @@ def preview(
 @with_profile
 @with_output
 def sent(profile: Path, out: Output) -> None:
-    """List everything that your organisation has sent, when, and who could read it."""
+    """List the tasks, updates, totals and metrics that you have sent, when, and who could read them."""
     from fabric_fl.cli.support.names import with_names
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.reporting.disclosure_log import by_history, disclosures, format_span
@@ -569,7 +569,7 @@ def forget(name: str, profile: Path, out: Output) -> None:
     """Erase a patient from what your organisation keeps of earlier analyses.
 
     NAME is the patient's name or number in the column that the schema calls `group`. Remove the patient from your own
-    files first. Totals that were sent do not change.
+    files first. A stored copy without such a column is deleted as a whole. Totals that were sent do not change.
     """
     from fabric_fl.cli.support.session import open_session
     from fabric_fl.jobs.table_copies import forget_patient
@@ -577,9 +577,8 @@ def forget(name: str, profile: Path, out: Output) -> None:
 
     private = ConnectionProfile.load(profile).participant.private
     with open_session(profile) as session:
-        tasks = forget_patient(session.ledger, private, name)
-    where = f"deleted from what is kept of {', '.join(tasks)}" if tasks else "no stored analysis includes this patient"
-    out.text(f"{name}: {where}.", {"studies": list(tasks)})
+        erasure = forget_patient(session.ledger, private, name)
+    out.text(str(erasure), {"studies": list(erasure.found), "unsearchable": list(erasure.unsearchable)})
 
 
 @data.command()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import os
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -71,7 +72,23 @@ def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, pri
     Raises:
         DataError: The data are in another form.
     """
-    keyed = hmac.new(declaring_key(private), digestmod="sha256")
+    return _declare_once(ledger, msp_id, purpose, *_digest_and_count(data, declaring_key(private)), None)
+
+
+def possible_digests(data: Any, private: Path) -> tuple[str, ...]:
+    """Return the digests that a declaration of these data could have; none if they cannot be declared."""
+    if isinstance(data, tuple | list) and not all(hasattr(each, "shape") or isinstance(each, list) for each in data):
+        return ()  # Converting a user's data set would run its code.
+    with suppress(DataError, TypeError, ValueError, RuntimeError):  # Own code may take any object as its data.
+        if not isinstance(data, str | os.PathLike):
+            return _digest_and_count(data, declaring_key(private))[:1]
+        if os.path.isfile(data) or os.path.isdir(data):  # noqa: PTH112, PTH113 - Any text may be given, or a pipe.
+            return _keyed_and_plain_digests(Path(data), declaring_key(private))
+    return ()
+
+
+def _digest_and_count(data: Any, key: bytes) -> tuple[str, int]:
+    keyed = hmac.new(key, digestmod="sha256")
     if hasattr(data, "to_csv") or hasattr(data, "write_csv"):  # pandas, polars
         keyed.update((data.to_csv(index=False) if hasattr(data, "to_csv") else data.write_csv()).encode())
     elif isinstance(data, tuple | list):
@@ -85,7 +102,7 @@ def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, pri
             code="FL-DATA-TYPE",
             remedy="Declare the arrays (features, labels), the DataFrame or the file from which it is made.",
         )
-    return _declare_once(ledger, msp_id, purpose, keyed.hexdigest(), len(data), None)
+    return keyed.hexdigest(), len(data)
 
 
 def _declare_once(

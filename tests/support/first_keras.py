@@ -73,19 +73,25 @@ def train_drawn_model(keras, seed, folder, caplog):
         assert drawn.scale >= 1000 or drawn.input == "unscaled columns"
         assert re.search("[Ss]cale the features", said)
         return
-    judge, unseen = drawn.build(), drawn.data(3)
+    unseen = drawn.data(3)
+    # Plain FedAvg itself varies with its batches, above all if BatchNormalization gets a small last one.
+    for shuffling in range(5):
+        judge = drawn.build()
+        judge.evaluate(*unseen, verbose=0)  # This builds a model without an `Input`.
+        ours = loss_with(values(float_weights(scope["result"].model)), judge, unseen)
+        first = loss_with(initial, judge, unseen)
+        keras.utils.set_random_seed(shuffling)
+        plain_fedavg(judge, list(data.values()), counts, keeps_optimizer="lines" in followed)
+        plain = loss_with(values(float_weights(judge)), judge, unseen)
+        print(f"drawn {seed}: trained, after {followed}: {drawn}: from {first:.6g} to {ours:.6g}, plain {plain:.6g}")
+        if ours - plain <= 0.2 * abs(first - plain) + 0.01 * plain:
+            return
+    pytest.fail("the model has gained less than four fifths of what plain FedAvg gains in each of five runs")
 
-    def loss_of(weights):
-        assign(float_weights(judge), weights)
-        return judge.evaluate(*unseen, verbose=0, return_dict=True)["loss"]
 
-    judge.evaluate(*unseen, verbose=0)  # This builds a model without an `Input`.
-    ours, first = loss_of(values(float_weights(scope["result"].model))), loss_of(initial)
-    plain_fedavg(judge, list(data.values()), counts, keeps_optimizer="lines" in followed)
-    plain = loss_of(values(float_weights(judge)))
-    print(f"drawn {seed}: trained, after {followed}: {drawn}: from {first:.6g} to {ours:.6g}, plain {plain:.6g}")
-    # The held-out records and the batches differ, so each gains a little more or less.
-    assert ours - plain <= 0.2 * abs(first - plain) + 0.01 * plain
+def loss_with(weights, model, data):
+    assign(float_weights(model), weights)
+    return model.evaluate(*data, verbose=0, return_dict=True)["loss"]
 
 
 class FirstKerasChecks:

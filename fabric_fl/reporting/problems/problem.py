@@ -19,7 +19,7 @@ LedgerKind = Literal[
     "diverges",
     "scores-missing",
 ]
-Kind = LedgerKind | Literal["replaced-weights", "shortened"]
+Kind = LedgerKind | Literal["replaced-weights", "shortened", "lost-state"]
 KINDS: tuple[LedgerKind, ...] = get_args(LedgerKind)
 """The kinds that the ledger shows."""
 
@@ -30,7 +30,8 @@ class TaskProblem:
 
     Attributes:
         kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`
-            or `scores-missing`. An organisation's own `Result` may also have `replaced-weights` or `shortened`.
+            or `scores-missing`. An organisation's own `Result` may also have `replaced-weights`, `shortened` or
+            `lost-state`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

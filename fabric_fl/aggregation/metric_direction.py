@@ -16,6 +16,7 @@ _HIGHER = """
     acc accuracy ap auc auprc auroc bleu c_index concordance corr_coef corrcoef correlation dice explained_variance f1
     f_beta fbeta io_u iou jaccard jaccard_index kappa map mcc miou ndcg precision psnr r2 recall rouge sensitivity
     signal_noise_ratio similarity specificity ssim true_negatives true_positives
+    dice_coef dice_coefficient exact_match mutual_info rand silhouette v_measure
 """
 _ENDINGS: dict[Direction, tuple[str, ...]] = {
     "min": tuple(f"_{name}" for name in _LOWER.split()),
@@ -32,8 +33,9 @@ def direction_of(metric: str) -> Direction | None:
     """
     if metric == "step":  # the length of an analysis's last step
         return "min"
-    without_class = metric.partition(".")[0]  # as in `recall.2`
-    words = _VARIANT.sub("", "_" + _WORD_BORDER.sub("_", without_class).lower())
+    if "." in metric:  # as in `recall.2` or `val.mse`
+        return next(filter(None, map(direction_of, metric.split("."))), None)
+    words = _VARIANT.sub("", "_" + _WORD_BORDER.sub("_", metric).lower())
     if words.endswith(_ENDINGS["max"]):
         return "max"
     if words.endswith(_ENDINGS["min"]) or metric.endswith("loss"):

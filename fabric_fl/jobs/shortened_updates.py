@@ -67,7 +67,7 @@ class ShortenedUpdates:
         )
         advice = "Scale the features and the target to about 1, and check that the learning rate is not too high."
         if all(settings):
-            advice += f" To keep both as they are, create a new task with `{', '.join(settings)}`."
+            advice += f" To keep your data unscaled, create a new task with `{', '.join(settings)}`."
         return TaskProblem("shortened", (), finding, advice)
 
     def _is_shortened(self, delta: Tensors) -> bool:

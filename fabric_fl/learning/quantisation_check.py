@@ -58,7 +58,8 @@ def require_representable(
         advice = f"If your learning rate is too high, lower it. Otherwise: {advice_for(largest[worst])}"
         if is_variance(worst):  # The steps must stay fine enough for the trained weights, whose changes are small.
             typical = median_low(size for size in largest.values() if size)
-            advice = f"The usual cause is unscaled columns. {advice_for(largest[worst], typical)}"
+            advice = "The usual cause is unscaled columns, which also make scores unreliable. "
+            advice += advice_for(largest[worst], typical)
         raise _quantisation_error(
             f"{caller} has changed {_plain(worst)} by {largest[worst]:.3g}, and the task would clip that to {limit:g}",
             advice,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from numbers import Real
 from typing import Any
 
 import numpy as np
@@ -37,7 +38,7 @@ def keras_hint(task: str, model: Any, fields: Mapping[str, Any], simulated: str,
     lines = [f"model = {builder}()"] if builder else []
     lines += _compile_lines(model, fields)
     if not model.built:
-        lines.append(f"model.predict({data}[0], verbose=0)  # Keras creates the weights from your features.")
+        lines.append(f"model.predict({data}[0], verbose=0)  # builds the model; for a data set, leave out [0]")
     kept = {name: value for name, value in fields.items() if name not in (*_COMPILED, "training")}
     if training := {name: value for name, value in fields.get("training", {}).items() if name not in _OF_THE_OPTIMIZER}:
         kept["training"] = training
@@ -70,11 +71,11 @@ def _compile_lines(model: Any, fields: Mapping[str, Any]) -> list[str]:
 
 
 def _optimizer_source(optimizer: Any, settings: Mapping[str, Any]) -> str:
-    """Return an optimizer as code for Keras; only a variable's name if a task cannot express it."""
+    """Return an optimizer as code for Keras, or else a placeholder."""
     try:
         given = optimizer_fields(optimizer) | dict(settings)
     except ModelError:
-        return "optimizer"
+        return _object_source(optimizer, "optimizers") or "your_optimizer"
     name = given.pop("optimizer").lower()
     if name in ("sgd", "sgdm"):  # A task has other defaults for these than Keras.
         given = {"learning_rate": PARTS["training"]({"optimizer": name})["learning_rate"], **DEFAULTS[name], **given}
@@ -87,13 +88,26 @@ def _loss_source(loss: Any) -> str:
     try:
         name = loss_name(loss)
     except ModelError:
-        return _source(loss, "loss")
+        return _object_source(loss, "losses") or _source(loss, "loss")
     kind, options = LOSS_CLASSES.get(name, ("", {}))
     return f"keras.losses.{kind}(from_logits=True)" if options else repr(name)
 
 
+def _object_source(thing: Any, module: str) -> str:
+    """Return the call that creates one of Keras's own optimizers or losses; "" if it has more than plain settings."""
+    kind = type(thing)
+    if not kind.__module__.startswith("keras.") or "legacy" in kind.__module__:
+        return ""
+    usual = kind().get_config()
+    settings = {name: value for name, value in thing.get_config().items() if value != usual.get(name)}
+    if not all(isinstance(value, Real | str) for value in settings.values()):
+        return ""
+    arguments = ", ".join(f"{name}={_source(value, name)}" for name, value in settings.items())
+    return f"keras.{module}.{kind.__name__}({arguments})"
+
+
 def _source(value: Any, name: str) -> str:
-    """Return a value as Python code. An object appears under its own name, or else under that of its argument."""
+    """Return a value as Python code. An object appears under its own name, or else as a placeholder."""
     if isinstance(value, Mapping):
         items = (f"{key!r}: {_source(item, str(key))}" for key, item in value.items() if item is not None)
         return f"{{{', '.join(items)}}}"
@@ -104,4 +118,4 @@ def _source(value: Any, name: str) -> str:
     if isinstance(value, str | int | float):
         return repr(value)
     own_name = getattr(value, "__name__", "")
-    return own_name if own_name.isidentifier() else name
+    return own_name if own_name.isidentifier() else f"your_{name}"

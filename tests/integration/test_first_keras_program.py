@@ -4,10 +4,12 @@ from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pytest
-from first_keras import FAR, FirstKerasChecks, X, step_counter, train_drawn_model
+from first_keras import FAR, FirstKerasChecks, X, printed_lines, step_counter, train_drawn_model
+from network_in_memory import network_in_memory
 from own_tasks import OwnTask
 from soaking import times
 
+import fabric_fl as fl
 from fabric_fl.learning import DataError, TFFTrainer, TrainingTask, describe_keras_model
 from fabric_fl.learning.tff.runtime import tensorflow
 
@@ -46,6 +48,21 @@ def test_organisations_that_train_a_normalisation_at_once_get_their_own_results(
         assert list(pool.map(update, trainers)) == in_turn
 
 
+def test_a_model_that_no_trainer_could_rebuild_is_rejected_with_lines_that_work(keras, tmp_path):
+    scaling = keras.layers.Normalization()
+    scaling.adapt(X)
+    model = keras.Sequential([scaling, keras.layers.Dense(1)])
+    fields = {"loss": "mse", "optimizer": keras.optimizers.Nadam(0.25), "rounds": 1}
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        with pytest.raises(fl.FabricFLError, match="cannot build") as rejected:
+            network["North"].create_task("first", model, **fields)
+        scope = {"fl": fl, "network": network, "model": model, "data": {"North": (X, X[:, 0])}}
+
+        exec(printed_lines(rejected.value), scope)
+
+    assert (scope["result"].number, model.optimizer.name, model.optimizer.learning_rate) == (1, "Nadam", 0.25)
+
+
 def test_the_gradient_for_scores_covers_the_running_statistics_of_images(keras):
     layers = [keras.layers.BatchNormalization(epsilon=1), keras.layers.Flatten()]
     described = describe_keras_model(keras.Sequential([keras.Input((1, 1, 1)), *layers]), "mean_squared_error")
@@ -70,11 +87,12 @@ def test_a_data_set_trains_for_the_tasks_epochs_or_steps(keras, tmp_path, batche
     assert (update.delta.arrays()[0].item(), update.num_examples) == (-steps, 40)
 
 
-def test_a_share_is_held_out_of_a_data_set_unless_it_augments(keras, tmp_path):
+def test_a_share_is_held_out_of_a_data_set_unless_it_augments(keras, tmp_path, caplog):
     tf, model = tensorflow(), step_counter(keras, "sgd")
     task, x = OwnTask(tmp_path, model), np.linspace(0, 1, 100, dtype="f4")[:, None]
     batches = tf.data.Dataset.from_tensor_slices((x, x)).shuffle(100).batch(8)
 
     assert 70 <= task.trainer(batches, 0.2, model=model).num_examples(task.training) <= 90
+    assert "has batches of 8" in caplog.text
     with pytest.raises(DataError, match="a share cannot be held out"):
         task.trainer(batches.map(lambda x, y: (x + tf.random.uniform(()), y)), 0.2, model=model)

@@ -84,7 +84,7 @@ def train_drawn_model(keras, seed, folder, caplog):
         plain_fedavg(judge, list(data.values()), counts, keeps_optimizer="lines" in followed)
         plain = loss_with(values(float_weights(judge)), judge, unseen)
         print(f"drawn {seed}: trained, after {followed}: {drawn}: from {first:.6g} to {ours:.6g}, plain {plain:.6g}")
-        if ours - plain <= 0.2 * abs(first - plain) + 0.01 * plain:
+        if ours - plain <= 0.2 * abs(first - plain) + 1e-6 * plain:
             return
     pytest.fail("the model has gained less than four fifths of what plain FedAvg gains in each of five runs")
 
@@ -121,7 +121,7 @@ class FirstKerasChecks:
         with pytest.raises(TrainerError, match="moving_variance") as stopped:
             network.train("raw", {name: (x * 1e4, y) for name, (x, y) in DATA.items()})
 
-        assert "unscaled columns. No `quantisation`" in stopped.value.remedy
+        assert "No `quantisation` of a task fits" in stopped.value.remedy
         assert not network["North"].ledger.updates("raw", 1)
 
     def test_noise_rejects_running_statistics_at_creation_and_in_each_job(self, keras, network, monkeypatch):
@@ -164,6 +164,14 @@ class FirstKerasChecks:
         (change,) = task.trainer(FAR, model=model).train(task.training.for_round(3), task.initial, 1).delta.arrays()
 
         assert -change.item() == pytest.approx(sum(0.9**step for step in range(2 * steps, 3 * steps)), rel=1e-4)
+
+    def test_adam_takes_its_usual_steps_after_a_restart(self, keras, tmp_path):
+        model = step_counter(keras, keras.optimizers.Adam(0.1))
+        task = OwnTask(tmp_path, model)
+
+        (change,) = task.trainer(FAR, model=model).train(task.training.for_round(50), task.initial, 1).delta.arrays()
+
+        assert change.item() == pytest.approx(-3 * 0.1, rel=1e-3)
 
     def test_each_organisation_has_its_own_momentum_and_the_users_model_stays(self, keras, network):
         model = step_counter(keras, keras.optimizers.SGD(1.0, momentum=0.5))

@@ -54,13 +54,16 @@ class KerasFit:
     def _own_optimizer_state(self, model: Any, earlier_steps: int) -> Iterator[None]:
         """Give the optimizer this organisation's state during the block.
 
-        The count of steps follows from the round, so that a schedule also continues after a restart or a missed round.
+        A schedule's count of steps follows from the round, so that it also continues after a restart or a missed round.
         """
         variables = _optimizer_variables(model)
         original = [np.array(as_array(variable)) for variable in variables]
         if earlier_steps and self._optimizer_state:
             _assign(variables, self._optimizer_state)
-        getattr(model.optimizer, "inner_optimizer", model.optimizer)._iterations.assign(earlier_steps)
+        optimizer = getattr(model.optimizer, "inner_optimizer", model.optimizer)
+        rate = getattr(optimizer, "_learning_rate", None)
+        if callable(optimizer.learning_rate if rate is None else rate):  # Otherwise the count must suit Adam's moments.
+            optimizer._iterations.assign(earlier_steps)
         try:
             yield
             self._optimizer_state = [np.array(as_array(variable)) for variable in variables]
@@ -77,6 +80,13 @@ def keras_evaluate(batch_size: int, wanted: Collection[str], model: Any, data: A
         is_kept = name in wanted or usual in results or usual in renamed
         renamed[name if is_kept else usual] = value
     return renamed
+
+
+def first_labels(data: Any) -> Any:
+    """Return the labels of arrays, or of a data set's first batch; None if there are none, as in a generator."""
+    if _is_tf_dataset(data):
+        data = next(iter(_data_arguments(data, 32)["x"]), None)
+    return data[1] if isinstance(data, tuple | list) and len(data) > 1 else None
 
 
 def has_own_batches(data: Any) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from numbers import Real
 from typing import Any
 
 import numpy as np
@@ -14,8 +15,9 @@ _SAMPLE = 1000
 
 
 def warn_of_large_target(loss: Any, labels: Any) -> None:
-    """Warn if the labels are an array of large numbers, unless the loss, a name or an object, takes them as classes."""
-    if "crossentropy" in str(loss).lower() or not hasattr(labels, "shape"):
+    """Warn if the labels are large numbers, unless the loss, a name or an object, takes them as classes."""
+    is_list = isinstance(labels, list) and all(isinstance(label, Real) for label in labels[:_SAMPLE])
+    if "crossentropy" in str(loss).lower() or not (is_list or hasattr(labels, "shape")):
         return
     sample = np.asarray(labels[:_SAMPLE])
     if sample.dtype.kind in "fiu" and (size := float(np.abs(sample).mean())) > _LARGE:

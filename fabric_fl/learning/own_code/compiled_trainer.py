@@ -11,10 +11,11 @@ from typing import Any
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.errors import OptionError
-from fabric_fl.learning.keras.compiled import KerasFit, has_own_batches, keras_evaluate
+from fabric_fl.learning.keras.compiled import KerasFit, first_labels, has_own_batches, keras_evaluate
 from fabric_fl.learning.keras.dataset_arrays import as_constant_arrays
 from fabric_fl.learning.keras.library import is_keras_model
 from fabric_fl.learning.keras.target_scale import warn_of_large_target
+from fabric_fl.learning.own_code.examples import count_examples
 from fabric_fl.learning.own_code.fit_trainer import CALL, FitTrainer
 from fabric_fl.learning.own_code.models import SharedModel, is_builder
 from fabric_fl.learning.own_code.site import Site
@@ -58,7 +59,14 @@ class CompiledTrainer(FitTrainer):
                 keras_evaluate, task.training.batch_size, TrainingTask.from_spec(task).metrics
             )
         if isinstance(holdout, Real) and hasattr(data, "element_spec"):
+            own_size = count_examples(data.take(1)) if has_own_batches(data) else None
             data = as_constant_arrays(data)
+            if own_size not in (None, task.training.batch_size) and not has_own_batches(data):
+                logger.warning(
+                    "your data set has batches of %d, but with a share held out, it gets the task's `batch_size` of %d",
+                    own_size,
+                    task.training.batch_size,
+                )
         super().__init__(task, site, data, holdout, fit=KerasFit(class_weight), **options)
         self._is_borrowed = False
 
@@ -73,8 +81,7 @@ class CompiledTrainer(FitTrainer):
                 task.id,
             )
         super().check(task, model)
-        if isinstance(self._data, tuple | list) and len(self._data) > 1:
-            warn_of_large_target(self._cached_user_weights(model).model.loss, self._data[1])
+        warn_of_large_target(self._cached_user_weights(model).model.loss, first_labels(self._data))
         if task.batch_size != _DEFAULT_BATCH_SIZE and has_own_batches(self._data):
             logger.warning("the batch size of %s has no effect, because your data come in batches", task.id)
 

@@ -26,10 +26,11 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
     is_compiled = uses_keras_fit(given)
     known = (*_OPTIONS, "class_weight") if is_compiled else _OPTIONS
     if unknown := [name for name in given if name not in known]:
-        advice = "Epochs and batch size are arguments of `create_task`; apply others" if is_compiled else "Apply it"
+        if is_compiled:
+            raise OptionError(f"`train` has no option {' or '.join(unknown)}", remedy=_keras_remedy(unknown, given))
         raise OptionError(
             f"{task.id} is trained with your own code, so `{unknown[0]}` would have no effect",
-            remedy=f"{advice} in your `fit`. The options of such a task are {', '.join(known)}.",
+            remedy=f"Apply it in your `fit`. The options of such a task are {', '.join(_OPTIONS)}.",
         )
     if "client" not in given:
         return (CompiledTrainer if is_compiled else FitTrainer)(task, site, data, holdout, **given)
@@ -40,3 +41,15 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
             remedy="Pass either `client`, or data with `model`, `fit` and `evaluate`.",
         )
     return ClientTrainer(task, site, client)
+
+
+def _keras_remedy(unknown: list[str], given: Mapping[str, Any]) -> str:
+    """Return the arguments of `train` with which these options reach Keras's `fit`."""
+    sources = {name: repr(given[name]) if isinstance(given[name], int | float | str) else name for name in unknown}
+    defaults = {"epochs": "job.epochs", "batch_size": "job.batch_size", "verbose": "0"}
+    arguments = ", ".join(f"{name}={source}" for name, source in (defaults | sources).items())
+    return (
+        "Epochs and batch size are arguments of `create_task`. To give Keras's `fit` any options, replace them by:\n"
+        f"    fit=lambda model, job: model.fit(*job.data, {arguments}),\n"
+        "    evaluate=lambda model, data: model.evaluate(*data, verbose=0, return_dict=True),"
+    )

@@ -152,12 +152,17 @@ def _with_constant_normalisations(architecture: str, model: Any) -> tuple[str, s
 
 
 def _rebuild_from_architecture(architecture: str, model: Any) -> Any:
-    """Build the model as a trainer would, in the Keras version of `model`; warn and return None if that fails."""
+    """Build the model as a trainer would, in the Keras version of `model`.
+
+    If only Keras 3 has failed, warn and return None, because a task has the format of Keras 2.14.
+    """
+    is_keras_3 = is_of_keras_3(json.loads(model.to_json()))
     try:
-        if not is_of_keras_3(json.loads(model.to_json())):
-            return _keras_model_from_json(architecture)
-        return build_keras_3_model(architecture)
+        return build_keras_3_model(architecture) if is_keras_3 else _keras_model_from_json(architecture)
     except ModelError as error:
+        if not is_keras_3:
+            remedy = "Begin the model with a `keras.Input` that has the shape of one example."
+            raise ModelError(error.message, code=error.code, remedy=remedy) from None
         logger.warning("a task can have this model, but not every trainer can build it: %s", error.message)
         return None
 

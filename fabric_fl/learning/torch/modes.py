@@ -46,7 +46,7 @@ def warn_of_unclear_modes(net: Any) -> None:
     if switched := [name for name in ours if _learns_statistics(layers[name]) or _is_dropout(layers[name])]:
         logger.warning(
             "The layers of an earlier result, such as %r, are in training mode during `fit`. To keep one in evaluation "
-            "mode, call your module's `train()`, and then that layer's `eval()`.",
+            "mode, call its `eval()` in `fit`.",
             switched[0],
         )
     if stuck := [name for name in kept_in_evaluation(net) if _learns_statistics(layers.get(name))]:

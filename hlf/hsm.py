@@ -10,8 +10,8 @@ import hashlib
 import logging
 import threading
 import time
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field
 from importlib.util import find_spec
 from pathlib import Path
@@ -24,11 +24,13 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from hlf import signing
 from hlf.errors import FabricError
 from hlf.osutil.pip_hint import package_command
+from hlf.osutil.portability import lock, unlock
 
 LIBRARY = "CORE_PEER_BCCSP_PKCS11_LIBRARY"
 _LABEL = "CORE_PEER_BCCSP_PKCS11_LABEL"
 _PIN = "CORE_PEER_BCCSP_PKCS11_PIN"
 _REJECTION_FILE = "pin-rejected"
+_LOCK_FILE = "login.lock"
 _PATIENCE_S = 60.0  # for a token that has answered before
 _PAUSE_S = 1.0
 
@@ -54,6 +56,7 @@ class _Token:
 _lock = threading.Lock()  # python-pkcs11 initialises a library for one thread at a time.
 _handles: dict[tuple[_Token, bytes], Any] = {}  # By token and key ID. Each keeps its session open.
 _rejected: set[_Token] = set()
+_found: set[tuple[_Token, bytes]] = set()  # Keys that have signed before, and so are worth waiting for.
 
 
 class TokenKey(ec.EllipticCurvePrivateKey):
@@ -79,7 +82,8 @@ class TokenKey(ec.EllipticCurvePrivateKey):
         self._id = hashlib.sha256(public.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)).digest()
         self._token = _Token(environ[LIBRARY], environ[_LABEL], environ[_PIN])
         self._rejection = folder / _REJECTION_FILE
-        self._sign_digest(hashlib.sha256().digest(), _PATIENCE_S if (self._token, self._id) in _handles else 0.0)
+        self._sign_digest(hashlib.sha256().digest(), _PATIENCE_S if (self._token, self._id) in _found else 0.0)
+        _found.add((self._token, self._id))
 
     @property
     def curve(self) -> ec.EllipticCurve:
@@ -142,7 +146,8 @@ class TokenKey(ec.EllipticCurvePrivateKey):
         import pkcs11
 
         try:
-            return self._log_in().get_key(pkcs11.ObjectClass.PRIVATE_KEY, id=self._id)
+            with _one_process_at_a_time(self._rejection.with_name(_LOCK_FILE)):
+                return self._log_in().get_key(pkcs11.ObjectClass.PRIVATE_KEY, id=self._id)
         except pkcs11.NoSuchKey:
             _disconnect(self._token.library)
             raise HSMError(
@@ -171,6 +176,17 @@ class TokenKey(ec.EllipticCurvePrivateKey):
             with suppress(OSError):  # The folder may be read-only.
                 self._rejection.touch()
             raise HSMError(f"the token {label!r} rejects the PIN", remedy=remedy) from None
+
+
+@contextmanager
+def _one_process_at_a_time(path: Path) -> Iterator[None]:
+    """Hold a lock file, so that services which start together do not all try a wrong PIN."""
+    with ExitStack() as stack:
+        with suppress(OSError):  # The folder may be read-only.
+            file = stack.enter_context(path.open("ab"))
+            lock(file, wait=True)
+            stack.callback(unlock, file)
+        yield
 
 
 def _disconnect(library: str) -> None:

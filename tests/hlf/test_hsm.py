@@ -94,6 +94,30 @@ def test_a_wrong_pin_is_tried_once_even_by_a_restarted_process(folder, monkeypat
     assert can_sign(load(folder))
 
 
+SLOW_LOGIN = """
+import sys, time, pkcs11, hlf.profile
+library = pkcs11.lib
+pkcs11.lib = lambda path: time.sleep(0.3) or library(path)  # as slow as a token on the network
+print(flush=True)
+sys.stdin.read()
+hlf.profile.ConnectionProfile.load(sys.argv[1]).identity
+"""
+
+
+def test_processes_that_start_together_try_a_wrong_pin_once(folder, monkeypatch):
+    monkeypatch.setenv(PREFIX + "PIN", "mistyped")
+    command = [sys.executable, "-c", SLOW_LOGIN, folder]
+    pipes = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
+    with subprocess.Popen(command, **pipes) as job, subprocess.Popen(command, **pipes) as store:
+        for process in (job, store):
+            process.stdout.readline()
+        for process in (job, store):
+            process.stdin.close()
+        errors = job.stderr.read() + store.stderr.read()
+
+    assert (errors.count(b"'fabric' rejects the PIN"), errors.count(b"'fabric' has rejected a PIN")) == (1, 1)
+
+
 @pytest.mark.parametrize(
     ("name", "value", "cause"),
     [
@@ -137,6 +161,7 @@ def test_a_lost_connection_is_reopened(folder, monkeypatch, caplog):
             (folder / "away").rename(token)
 
     monkeypatch.setattr("time.sleep", return_after_three)
+    assert can_sign(load(folder))  # Reading the profile again waits for the token, too.
     assert can_sign(signer)
     assert "connecting again" in caplog.text
     assert PIN not in caplog.text

@@ -189,7 +189,7 @@ class Chain:
         for index, (status, judgement) in enumerate(zip(statuses, judgements, strict=True)):
             place = f"{where}, transaction {index}"
             if judgement.problem:
-                yield Finding("contract", _creator_msp_id(block.data.data[index]), judgement.problem, place)
+                yield Finding("contract", judgement.organisation, judgement.problem, place)
             elif judgement.is_judged and recorded[index : index + 1] != bytes([status.code]):
                 was = _NAMES.get(recorded[index], recorded[index]) if index < len(recorded) else "nothing"
                 message = f"recorded as {was}, and is {_NAMES[status.code]}"

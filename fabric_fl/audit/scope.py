@@ -38,11 +38,13 @@ class Judgement(NamedTuple):
         code: The validation code with which the transaction enters the rebuilt ledger.
         is_judged: Whether the audit has established that code.
         problem: Why the transaction is a finding, whatever its flag; "" if it is none.
+        organisation: MSP ID of the organisation that has caused the problem.
     """
 
     code: int
     is_judged: bool = True
     problem: str = ""
+    organisation: str | None = None
 
 
 @dataclass(frozen=True)
@@ -81,7 +83,8 @@ class Scope:
         self._chaincode = chaincode
         self._namespaces = frozenset({chaincode, lifecycle_tx.NAMESPACE})
         self._ledger = ledger
-        self._uncertain: dict[_Key, int] = {}  # Keys of `_lifecycle` that unjudged transactions write, with the block.
+        # Keys of `_lifecycle` that unjudged transactions write, with the creator's MSP ID and the block.
+        self._uncertain: dict[_Key, tuple[str, int]] = {}
 
     def configure(self, config: ChannelConfig, signatures: SignatureCache) -> None:
         """Judge the following blocks by this configuration."""
@@ -102,7 +105,7 @@ class Scope:
                 judgement = self._skip(call)
             else:
                 code = self._validate(envelope)
-                if code == VALID and call.tx_id in accepted:
+                if code == VALID and call.tx_id in accepted and not self._sets_key_policy(call):
                     code = transaction_pb2.DUPLICATE_TXID
                 judgement = self._judge_call(call, code, flag, skipped.get(call.tx_id, ()))
             if not judgement.is_judged:
@@ -118,7 +121,7 @@ class Scope:
 
     def _skip(self, call: _Call) -> Judgement:
         self.unjudged[call.chaincode, _REASON] += 1
-        self._uncertain |= dict.fromkeys(call.lifecycle_writes, self._ledger.height)
+        self._uncertain |= dict.fromkeys(call.lifecycle_writes, (call.msp_id, self._ledger.height))
         return Judgement(transaction_pb2.NOT_VALIDATED, is_judged=False)
 
     def _judge_call(self, call: _Call, code: int, flag: int, same_id: Sequence[bytes]) -> Judgement:
@@ -130,36 +133,44 @@ class Scope:
             return _invalid(code, flag)
         if not self._can_change_contract(call):
             return self._skip(call)
+        msp_id, reason = dependency
         # The audit fails here. Following the peer keeps later, honest transactions from being named too.
-        problem = f"it can change the contract's records or definition, and cannot be judged, because {dependency}"
-        return Judgement(flag, is_judged=False, problem=problem)
+        problem = f"it can change the contract's records or definition, and cannot be judged, because {reason}"
+        return Judgement(flag, is_judged=False, problem=problem, organisation=msp_id)
 
-    def _dependencies(self, call: _Call, same_id: Sequence[bytes]) -> Iterator[str]:
-        """Yield each reason why a transaction's validity depends on something that the audit does not rebuild."""
+    def _dependencies(self, call: _Call, same_id: Sequence[bytes]) -> Iterator[tuple[str, str]]:
+        """Yield (responsible MSP ID, reason) for each thing that a transaction needs and the audit does not rebuild."""
         if call.chaincode not in self._namespaces:
-            yield f"it is a call of {call.chaincode}"
+            yield call.msp_id, f"it is a call of {call.chaincode}"
         if call.msp_id in self._idemix:
-            yield f"its creator has an Idemix identity of {call.msp_id}"
+            yield call.msp_id, f"its creator has an Idemix identity of {call.msp_id}"
+        if self._sets_key_policy(call):
+            yield call.msp_id, "it sets a key's endorsement policy"
         # An ID in an earlier block is used up whatever its flag. Within a block, only a valid transaction uses it up.
         if any(self._validate(envelope) == VALID for envelope in same_id):
-            yield "its creator gave the same ID to an earlier transaction of the block, which is not judged"
+            yield call.msp_id, "its creator gave the same ID to an earlier, unjudged transaction of the block"
         for part in call.parts:
             if part.namespace == lifecycle_tx.NAMESPACE:
-                if part.writes_metadata or part.kv.range_queries_info:
-                    yield f"it sets a key's policy or reads a range in {part.namespace}"
+                if part.kv.range_queries_info:
+                    yield call.msp_id, f"it reads a range in {part.namespace}"
                 for key in (*_read_keys(part), *part.written_keys()):
                     if key in self._uncertain:
-                        yield f"it uses a key that an unjudged transaction of block {self._uncertain[key]} writes"
+                        msp_id, block = self._uncertain[key]
+                        yield msp_id, f"it uses a key that {msp_id} wrote in an unjudged transaction of block {block}"
             elif part.namespace != self._chaincode and not self._is_legacy_lookup(part):
-                yield f"it reads or writes keys of {part.namespace}"
+                yield call.msp_id, f"it reads or writes keys of {part.namespace}"
 
     def _is_legacy_lookup(self, part: NsRWSet) -> bool:
         """Return whether a peer has only noted that Fabric 1.4's lifecycle, now read-only, lacks the contract."""
         lookup = type(part.kv)(reads=[new_read(self._chaincode, None)])
         return part == NsRWSet(_LEGACY_LIFECYCLE, lookup)
 
+    def _sets_key_policy(self, call: _Call) -> bool:
+        """Return whether it changes how peers validate later writes, as even a duplicate or one in conflict does."""
+        return any(part.writes_metadata for part in call.parts if part.namespace in self._namespaces)
+
     def _can_change_contract(self, call: _Call) -> bool:
-        if call.written and self._chaincode in (call.chaincode, *call.written):
+        if self._sets_key_policy(call) or (call.written and self._chaincode in (call.chaincode, *call.written)):
             return True
         metadata = lifecycle_tx.metadata_key(lifecycle_tx.NAMESPACES, self._chaincode).encode()
         fields = lifecycle_tx.field_key(lifecycle_tx.NAMESPACES, self._chaincode, "").encode()

@@ -10,6 +10,8 @@ from click.testing import CliRunner
 from devnet_ledgers import CHAINCODE, CHANNEL, endorsed, organizations
 from exported_blocks import blocks_of
 from fabric_protos.common import common_pb2
+from fabric_protos.ledger.rwset import rwset_pb2
+from fabric_protos.ledger.rwset.kvrwset import kv_rwset_pb2
 from fabric_protos.msp import msp_config_pb2
 from forged_transactions import Transaction
 from signed_chains import CONTRACT, Code, SignedChain, judged, writing
@@ -224,6 +226,38 @@ def test_only_the_contracts_definition_must_not_depend_on_fabric_1_4s(chain, nam
     findings, _, count = audited(chain.blocks)
 
     assert ([finding.where for finding in findings], count) == (places, unjudged)
+
+
+def test_a_definition_that_depends_on_an_unjudged_approval_names_who_approved(chain):
+    approval, definition = RWSetBuilder(), RWSetBuilder()
+    approved = ("_lifecycle", "_implicit_org_Org3MSP", f"namespaces/metadata/{CONTRACT}#2")
+    approval.add_read(CHAINCODE, "k", None)
+    approval.add_private_write(*approved, b"v")
+    definition.add_hashed_read(*approved, Height(2, 0))
+    definition.add_write("_lifecycle", f"namespaces/fields/{CONTRACT}/Sequence", b"\x08\x02")
+    chain.add(endorsed(approval.serialize(), chaincode="_lifecycle", creator=ORG3.admin, endorsers=[ORG3.node]))
+    chain.add(endorsed(definition.serialize(), chaincode="_lifecycle", creator=ORG1.admin))
+
+    (finding,), *_ = audited(chain.blocks)
+
+    assert (finding.organisation, finding.where) == ("Org3MSP", "block 3, transaction 0")
+
+
+@pytest.mark.parametrize("namespace", [CONTRACT, "_lifecycle"])
+@pytest.mark.parametrize(("nonce", "flag"), [(None, Code.MVCC_READ_CONFLICT), (NONCE, Code.DUPLICATE_TXID)])
+def test_setting_a_keys_policy_is_a_finding_even_in_an_invalid_transaction(chain, namespace, nonce, flag):
+    """Peers then reject the block's later writes of that key, so an exporter could pass those off as valid."""
+    policy = {"key": "consortium", "entries": [{"name": "VALIDATION_PARAMETER", "value": b"policy"}]}
+    stale = {"key": "absent", "version": {"block_num": 1}}
+    part = kv_rwset_pb2.KVRWSet(reads=[stale], metadata_writes=[policy]).SerializeToString()
+    results = rwset_pb2.TxReadWriteSet(ns_rwset=[{"namespace": namespace, "rwset": part}]).SerializeToString()
+    options = {"chaincode": namespace, "creator": ORG3.client, "nonce": nonce}
+    transactions = endorsed(b"", **options), endorsed(results, **options), initialising(chain)
+    chain.add(*transactions, flags=[Code.VALID, flag, Code.VALID])
+
+    (finding,), *_ = audited(chain.blocks)
+
+    assert (finding.organisation, finding.where) == ("Org3MSP", "block 2, transaction 1")
 
 
 def test_an_idemix_organisation_may_do_anything_but_write_our_records(chain):

@@ -90,6 +90,9 @@ class Scope:
         """Judge the following blocks by this configuration."""
         self._idemix = config.idemix_organizations
         self._validator = TxValidator(config, self._ledger, signatures, namespaces=self._namespaces)
+        self._by_namespace = {
+            name: TxValidator(config, self._ledger, signatures, namespaces={name}) for name in self._namespaces
+        }
 
     def judge(self, envelopes: Sequence[bytes], recorded: bytes) -> Iterator[Judgement]:
         """Yield a judgement of each transaction of the next block, given the flags that a peer has recorded."""
@@ -104,7 +107,7 @@ class Scope:
             if self._namespaces.isdisjoint({call.chaincode, *call.written}):
                 judgement = self._skip(call)
             else:
-                code = self._validate(envelope)
+                code = VALID if self._has_endorsed_key_policy(call, envelope) else self._validate(envelope)
                 if code == VALID and call.tx_id in accepted and not self._sets_key_policy(call):
                     code = transaction_pb2.DUPLICATE_TXID
                 judgement = self._judge_call(call, code, flag, skipped.get(call.tx_id, ()))
@@ -114,10 +117,15 @@ class Scope:
                 accepted.add(call.tx_id)
             yield judgement
 
-    def _validate(self, envelope: bytes) -> int:
+    def _validate(self, envelope: bytes, validator: TxValidator | None = None) -> int:
         """Return the code that a transaction has if all is well with other applications' part in it."""
         with self._ledger.snapshot() as snapshot:
-            return self._validator.validate_transaction(envelope, snapshot)[0]
+            return (validator or self._validator).validate_transaction(envelope, snapshot)[0]
+
+    def _has_endorsed_key_policy(self, call: _Call, envelope: bytes) -> bool:
+        """Return whether a key's new policy acts within its block, for which peers ask only that key's namespace."""
+        names = self._namespaces.intersection(part.namespace for part in call.parts if part.writes_metadata)
+        return any(self._validate(envelope, self._by_namespace[name]) == VALID for name in names)
 
     def _skip(self, call: _Call) -> Judgement:
         self.unjudged[call.chaincode, _REASON] += 1

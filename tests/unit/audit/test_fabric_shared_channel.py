@@ -260,6 +260,20 @@ def test_setting_a_keys_policy_is_a_finding_even_in_an_invalid_transaction(chain
     assert (finding.organisation, finding.where) == ("Org3MSP", "block 2, transaction 1")
 
 
+def test_setting_a_keys_policy_is_a_finding_although_another_namespace_lacks_its_endorsements(chain):
+    approval = RWSetBuilder()
+    approval.add_private_write("_lifecycle", "_implicit_org_Org3MSP", "k", b"v")
+    policy = {"key": "consortium", "entries": [{"name": "VALIDATION_PARAMETER", "value": b"policy"}]}
+    results = rwset_pb2.TxReadWriteSet.FromString(approval.serialize())
+    results.ns_rwset.add(namespace=CONTRACT, rwset=kv_rwset_pb2.KVRWSet(metadata_writes=[policy]).SerializeToString())
+    setting = endorsed(results.SerializeToString(), chaincode=CONTRACT, creator=ORG2.client, endorsers=PEERS)
+    chain.add(setting, initialising(chain), flags=[Code.ENDORSEMENT_POLICY_FAILURE, Code.VALID])
+
+    findings, *_ = audited(chain.blocks)
+
+    assert [(finding.organisation, finding.where) for finding in findings] == [("Org2MSP", "block 2, transaction 0")]
+
+
 def test_an_idemix_organisation_may_do_anything_but_write_our_records(chain):
     def admit(config):
         issuer = msp_config_pb2.IdemixMSPConfig(name="CustomersMSP", ipk=b"key", revocation_pk=b"key", epoch=1)

@@ -36,7 +36,7 @@ from hlf.profile import ParticipantFile, ProfileError
 
 TABLE_COPIES = "studies/*/*.table"
 """A private folder's copies of tables. No backup has them, because a patient could not be erased there."""
-_SCHEMA = 2  # The first had no list of files.
+_SCHEMA = 1
 _RECORD, _LIST = "backup.json", "files.json"
 _FIELDS = {"made": str, "network": str, "height": int, "has_orderers": bool}
 _CURRENT, _PARTIAL, _PREVIOUS = "current", "partial", "previous"
@@ -54,7 +54,6 @@ class Backup:
         network: A digest that tells this site's network from any other.
         height: The number of blocks that the site's peers had when the backup began; 0 if that is not known.
         has_orderers: Whether it includes the orderers' data, because the other members' orderers could not replace it.
-        has_list: Whether it lists its files with their digests. A backup of an earlier release does not.
     """
 
     folder: Path
@@ -62,7 +61,11 @@ class Backup:
     network: str
     height: int
     has_orderers: bool
-    has_list: bool = True
+
+    @property
+    def has_list(self) -> bool:
+        """Whether it lists its files with their digests. A backup of an earlier release does not."""
+        return (self.folder / _LIST).exists()
 
     @property
     def home(self) -> Home:
@@ -84,7 +87,7 @@ class Backup:
         for path in (folder / name / _RECORD for name in (_CURRENT, _PREVIOUS)):
             try:
                 record = json.loads(path.read_text())
-                if (schema := record.pop("schema")) not in (1, _SCHEMA):
+                if record.pop("schema") != _SCHEMA:
                     raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
                 _check_fields(record)
             except (FileNotFoundError, NotADirectoryError):
@@ -95,7 +98,7 @@ class Backup:
                 ) from error
             except (ValueError, KeyError, TypeError, AttributeError) as error:
                 raise BackupError(f"{shown(path)} is damaged", remedy="Name another backup folder.") from error
-            return cls(path.parent, **record, has_list=schema > 1)
+            return cls(path.parent, **record)
         return None
 
     def save(self) -> None:

@@ -108,7 +108,10 @@ def restore(
 
 def _check_files(backup: Backup, notify: Callable[[str], None]) -> None:
     if not backup.has_list:
-        notify("An earlier release made this backup without a list of its files, so they cannot be checked.")
+        notify(
+            "This backup has no list of its files, so they cannot be checked. Unless a release before 0.7.0 made it, "
+            "it is incomplete."
+        )
     if damaged := backup.damaged_files():
         which = f"{damaged[0]} is" if len(damaged) == 1 else f"{damaged[0]} and {len(damaged) - 1:,} more are"
         raise BackupError(

@@ -283,7 +283,7 @@ def test_a_ledger_in_memory_has_no_backup():
     [
         *((content, "backup.json is damaged") for content in (b"", b"[]", b"\xff", b'{"schema": 1}')),
         *((field, "backup.json is damaged") for field in ({"made": "May"}, {"height": "1"}, {"has_orderers": "no"})),
-        ({"schema": 3}, "a later release made this backup"),
+        ({"schema": 2}, "a later release made this backup"),
     ],
 )
 def test_a_damaged_record_stops_both_commands_before_they_change_anything(damage, why):
@@ -299,13 +299,13 @@ def test_a_damaged_record_stops_both_commands_before_they_change_anything(damage
     assert files(".") == before
 
 
-@pytest.mark.parametrize("damage", ["deleted", "changed", "no list"])
+@pytest.mark.parametrize("damage", ["deleted", "changed", "list"])
 def test_a_damaged_backup_stops_nothing_and_passes_no_damage_on(damage, monkeypatch):
     call("backup", "backup")
-    file = Path("backup/current/files.json") if damage == "no list" else COPIED / "key"
+    file = Path("backup/current/files.json") if damage == "list" else COPIED / "key"
     before = file.stat()
     file.unlink()
-    if damage == "changed":
+    if damage != "deleted":
         file.write_text("firsu")
         os.utime(file, ns=(before.st_atime_ns, before.st_mtime_ns))
 
@@ -326,7 +326,6 @@ def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_ke
     write(desk / "files/march/table", "P7")
     write(desk / "approvals/heart/000001.json", {"what": "approved", "asked": {}})
     call("backup", "backup")
-    write(record := Path("backup/current/backup.json"), json.loads(record.read_text()) | {"schema": 1})
     Path("backup/current/files.json").unlink()
     write(COPIED / "studies/earlier/00000001-ab.table", "P7")
     shutil.rmtree(desk / "files/march")
@@ -342,6 +341,6 @@ def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_ke
     assert decisions == ["approved", "taken back"]
     assert b'"P7"' not in files(".network/org1").values()
     assert not any(Path(".network/org2").rglob("*.npz"))
-    for words in ("without a list", "org1 are kept", ": assignments.yaml.", "org2 is gone or damaged", "revoke again"):
+    for words in ("has no list", "org1 are kept", ": assignments.yaml.", "org2 is gone or damaged", "revoke again"):
         assert words in said
     assert {file.stat().st_ino for file in Path(".network").glob("org*/msp/*/*")} < synced

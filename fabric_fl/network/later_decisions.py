@@ -31,19 +31,27 @@ _TABLES = "desk/files"
 _SETTINGS = ("participant.json", "assignments.yaml", "desk/people.json", "desk/parts/*.json", "devices/*.sqlite")
 
 
-def keep_history(newer: Path, restored: Path) -> bool:
-    """Copy a private folder's newer history, with its erasures, to the restored one; return whether it was intact."""
-    is_intact = newer.is_dir() and all((newer / name).exists() for name in _names(restored, *_HISTORY))
+def keep_history(newer: Path, restored: Path, backup_time: float) -> bool:
+    """Copy a private folder's newer history, with its erasures, to the restored one; return whether it was intact.
+
+    The folder may also be older than the backup. A backup that was copied may have lost the times of its files.
+    """
+    is_intact = newer.is_dir()
     for key in (DECLARING_KEY, _HISTORY_KEY):
         if (newer / key).exists() and not (restored / key).exists():
             is_intact &= _copy_if_readable(newer / key, restored / key)
     if not _is_same(newer / _HISTORY_KEY, restored / _HISTORY_KEY):
         return False  # Hashes under two keys cannot be compared.
-    for name in _names(newer, *_HISTORY, TABLE_COPIES):
+    for name in _names(newer, *_HISTORY):
         source, target = newer / name, restored / name
-        if not target.exists() or source.stat().st_mtime_ns > target.stat().st_mtime_ns:
+        if not target.exists() or source.stat().st_mtime > min(target.stat().st_mtime, backup_time):
             is_intact &= _copy_if_readable(source, target)
-    return is_intact and all(_is_same(newer / name, restored / name) for name in (DECLARING_KEY, FORGOTTEN_FILE))
+    for name in _names(newer, TABLE_COPIES):
+        record = name.with_suffix(".npz")
+        if _is_same(newer / record, restored / record):  # Otherwise the copy may be from before an erasure.
+            is_intact &= _copy_if_readable(newer / name, restored / name)
+    compared = (Path(DECLARING_KEY), Path(FORGOTTEN_FILE), *_names(restored, *_HISTORY))
+    return is_intact and all(_is_same(newer / name, restored / name) for name in compared)
 
 
 def keep_refusals(newer: Path, restored: Path) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import itertools
 import os
 import shutil
@@ -195,7 +196,7 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
         newer, restored, is_intact = home.organisation(member.name), copy.organisation(member.name), False
         with suppress(OSError, ProfileError):  # The folder is being replaced, so anything in it may be damaged.
             if network_digest(home, plan) == backup.network:
-                is_intact = _keep_decisions_of(member.name, home, copy)
+                is_intact = _keep_decisions_of(member.name, home, copy, backup)
                 if changed := later_decisions.changed_settings(newer, restored):
                     yield (
                         f"These files of {member.name} go back to the backup: {', '.join(changed)}. Repeat any later "
@@ -205,7 +206,8 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
     if kept:
         yield (
             f"The later refusals, withdrawals, erasures and history of analyses in the folder of {', '.join(kept)} are "
-            "kept. Later approvals must be given again."
+            "kept. Later approvals must be given again. The web interface's tables are restored only if that folder "
+            "still has them."
         )
     if lost:
         yield (
@@ -216,15 +218,16 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
         )
 
 
-def _keep_decisions_of(member: str, home: Home, copy: Home) -> bool:
+def _keep_decisions_of(member: str, home: Home, copy: Home, backup: Backup) -> bool:
     """Bring one member's later decisions from `home` to `copy`, and return whether all that was read is intact."""
     newer, restored = home.organisation(member), copy.organisation(member)
     intact = [later_decisions.keep_refusals(newer, restored), later_decisions.keep_tables_deleted(newer, restored)]
     private = ParticipantFile.load(restored / "participant.json").private.resolve()
+    made = datetime.datetime.fromisoformat(backup.made).timestamp()
     for root in (home.root, copy.root):  # A private folder elsewhere is not replaced.
         if private.is_relative_to(root):
             place = private.relative_to(root)
-            intact.append(later_decisions.keep_history(home.root / place, copy.root / place))
+            intact.append(later_decisions.keep_history(home.root / place, copy.root / place, made))
     return all(intact)
 
 

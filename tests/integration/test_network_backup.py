@@ -6,6 +6,7 @@ import os
 import shutil
 import sqlite3
 import stat
+import zipfile
 from contextlib import closing
 from pathlib import Path
 
@@ -18,6 +19,7 @@ from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
+from fabric_fl.network.plan import load
 from fabric_fl.network.site.programs import ServiceSettings
 
 PRIVATE = Path(".network/org1/private")
@@ -344,3 +346,28 @@ def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_ke
     for words in ("has no list", "org1 are kept", ": assignments.yaml.", "org2 is gone or damaged", "revoke again"):
         assert words in said
     assert {file.stat().st_ino for file in Path(".network").glob("org*/msp/*/*")} < synced
+
+
+@pytest.mark.parametrize("newer", ["folder", "backup"])
+def test_an_erasure_stays_if_the_backup_was_copied_or_the_folder_is_the_older_one(newer, monkeypatch):
+    def store(*patients):
+        for file in (record, table):
+            with zipfile.ZipFile(file, "w") as archive:
+                archive.writestr("patients", " ".join(patients))
+
+    record, table = (PRIVATE / f"studies/earlier/00000001-heart-ab{suffix}" for suffix in (".npz", ".table"))
+    record.parent.mkdir(parents=True)
+    monkeypatch.setattr(os, "sync", lambda: None)  # It would wait for the files of all other tests.
+    store("kept", *["erased"] * (newer == "folder"))
+    call("backup", "backup")
+    store("kept", *["erased"] * (newer == "backup"))
+    if newer == "folder":
+        (COPIED / record.relative_to(PRIVATE)).touch()  # as `scp -r` leaves it
+    else:
+        os.utime(record, (0, 0))
+    monkeypatch.setattr(lifecycle, "up", lambda _, home, **__: lifecycle.RunningNetwork(home, load(Home.at(home))))
+
+    said = call("restore", "backup").stderr
+
+    assert not any(b"erased" in content for content in files(PRIVATE).values())
+    assert table.exists() == ("repeat what was done" not in said) == (newer == "folder")

@@ -41,17 +41,21 @@ def require_no_forgotten_tasks(context: JobContext) -> None:
     own = set(_columns(task)) if _is_analysis(task) or has_rounded_counts(task.id) else set()
     sharing = [name for name, columns in forgotten.items() if own.intersection(columns)]
     names = _some([*dict.fromkeys((*sharing, *forgotten))])
-    finding = f"private folder is older than the ledger: it does not know which records took part in {names}"
-    risk = "If a few of them have changed since, the difference of two results can reveal these."
+    finding = f"it does not know which records took part in {names}"
+    risk = "If a few of them have changed since, the difference of two results can reveal their values."
     remedy = f"Put back a newer `studies` folder, or accept this once with {how_to_waive(FORGOTTEN_TASKS)}."
+    warning = f"Your private folder is older than the ledger: {finding}. {risk}"
     if FORGOTTEN_TASKS in waived(context.options.accept):
-        for name in forgotten:
-            AnalysisHistory(context.private).mark_known(name)
-        context.notify(f"Your {finding}. {risk} You have accepted this, and are not asked again.")
+        AnalysisHistory(context.private).mark_known(*forgotten)
+        context.notify(f"{warning} You have accepted this, and are not asked again.")
     elif sharing:
-        raise DataError(f"your {finding}", code="FL-DATA-FORGOTTEN", remedy=f"Nothing was sent. {risk} {remedy}")
+        raise DataError(
+            f"your private folder is older than the ledger: {finding}",
+            code="FL-DATA-FORGOTTEN",
+            remedy=f"Nothing was sent. {risk} {remedy} `fabric-fl docs privacy-details` says what to check first.",
+        )
     else:
-        context.notify(f"Your {finding}. {risk} {remedy}")
+        context.notify(f"{warning} {remedy}")
 
 
 def note_sending(context: JobContext) -> None:
@@ -75,15 +79,17 @@ def _forgotten(context: JobContext) -> dict[str, list[str]]:
     with suppress(OSError, ValueError):  # The file only saves queries.
         stored = json.loads(file.read_bytes())
     forgotten = {name: stored[name] for name in unknown if name in stored}
+    harmless = []
     for name in unknown - forgotten.keys():
         has_ended = ledger.head(name).status != RUNNING
         if not any(ledger.records(Reveal, {"task": name, "participant": me}, page_size=1)):
             if has_ended:
-                history.mark_known(name)
+                harmless.append(name)
         elif _is_known_from_earlier_release(context, task := ledger.task(name)):
-            history.mark_known(name)
+            harmless.append(name)
         else:
             forgotten[name] = _columns(task)
+    history.mark_known(*harmless)
     if forgotten != stored:
         write_atomically(file, json.dumps(forgotten), mode=PRIVATE)
     # Another job of this folder may have sent its first totals meanwhile.

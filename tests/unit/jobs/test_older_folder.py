@@ -1,6 +1,7 @@
 """A job compares its private folder with the ledger, and says what an older or damaged one lacks."""
 
 import json
+import re
 import shutil
 
 import numpy as np
@@ -14,6 +15,7 @@ from test_old_channel_reads import replies_to
 import fabric_fl as fl
 from fabric_fl.jobs.forgotten_tasks import require_no_forgotten_tasks
 from fabric_fl.learning import describe_mlp
+from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fl_chaincode.records import Reveal
 
 OLDER = "older than the ledger"
@@ -114,3 +116,20 @@ def test_a_damaged_key_or_weight_of_any_member_masks_no_update(consortium):
         jobs = [consortium.participant(msp_id, on_wait=said.append) for msp_id in consortium.ledgers]
         consortium.run(jobs, stop_when=lambda said=said: any("differ from the ledger's" in each for each in said))
         assert [each.round for each in ledger.records(Reveal, {"participant": "Org1MSP"})] == [1]
+
+
+def test_a_history_of_an_earlier_release_stops_nothing_and_none_is_searched_for_each_old_task(tmp_path, monkeypatch):
+    searches, search = [], AnalysisHistory.known_tasks
+    with network_in_memory(tmp_path, said := [], names=["North"]) as network:
+        me, table = network["North"], tables()["North"]
+        for number in range(5):
+            me.column_statistics(f"old{number}", table, masking=False)
+        for file in list(me.private.glob("studies/*/*.npz")):
+            file.rename(file.with_name(re.sub(r"-old\d", "", file.name)))
+        me.column_statistics("new", table, masking=False)
+        assert not any(OLDER in each for each in said)
+
+        shutil.rmtree(me.private / "studies")
+        monkeypatch.setattr(AnalysisHistory, "known_tasks", lambda self: searches.append(self) or search(self))
+        me.column_statistics("accepted", table, masking=False, accept="forgotten-tasks")
+    assert len(searches) < 6  # the number of forgotten tasks

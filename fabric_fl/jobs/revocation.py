@@ -94,12 +94,17 @@ class RevocationCheck:
         newest = {each.purpose: each for each in sorted(found, key=lambda each: each.number)}
         for each in newest.values():
             if each.revoked:
-                raise DataError(f"{subject} {_name(each)}, which is revoked", code="FL-DATA-REVOKED", remedy=remedy)
+                raise DataError(
+                    f"{subject} declaration {each.number} for {each.purpose}, which is revoked",
+                    code="FL-DATA-REVOKED",
+                    remedy=f"{remedy} `fabric-fl docs privacy-details` says how jobs recognise revoked data.",
+                )
         for each in found:
             if each.revoked:
                 self._notify_once(
-                    f"The revoked data of {_name(each)} were declared again, so this job may use them. To prevent "
-                    f"that, run `fabric-fl participant revoke {each.purpose} {newest[each.purpose].number}`."
+                    f"The revoked data of declaration {each.number} for {each.purpose} were declared again, so this "
+                    "job may use them. To prevent that, run "
+                    f"`fabric-fl participant revoke {each.purpose} {newest[each.purpose].number}`."
                 )
         return bool(found)
 
@@ -116,7 +121,3 @@ class RevocationCheck:
         if notice not in self._identity.notices:
             self._identity.notices.add(notice)
             self._context.notify(notice)
-
-
-def _name(declaration: Declaration) -> str:
-    return f"declaration {declaration.number} for {declaration.purpose}"

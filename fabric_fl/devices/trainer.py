@@ -25,6 +25,7 @@ from fabric_fl.devices.columns import columns_of
 from fabric_fl.devices.counting import DeviceTable
 from fabric_fl.devices.service import Round
 from fabric_fl.learning.datasets.examples import require_max_examples
+from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_of
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
@@ -68,6 +69,7 @@ class DeviceTrainer:
         if not 1 <= enough <= 100 or least < 1 or within < 0:
             raise ValueError("`enough` must be 1 to 100, `least` at least 1, and `within` not negative")
         self._folder = Path(folder)
+        self.given_sources = Sources(holdout=holdout)
         self._holdout = None if holdout is None else NumpyTrainer(holdout, holdout, reading=reading)
         self._work: tuple[TrainingTask, dict[str, Any]] | None = None
         self._request: tuple[TrainingTask, ModelBlob] | None = None

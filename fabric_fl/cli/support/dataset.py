@@ -45,4 +45,6 @@ def devices_trainer(
     """
     from fabric_fl.devices import DeviceTrainer
 
-    return DeviceTrainer(folder, listen, load_npz(holdout, held_out=True), reading=reading, **rules)
+    trainer = DeviceTrainer(folder, listen, load_npz(holdout, held_out=True), reading=reading, **rules)
+    trainer.given_sources = Sources(holdout=holdout)
+    return trainer

@@ -1,5 +1,7 @@
 """Revoked data reach no round, in whatever form a job gets them."""
 
+from contextlib import closing
+
 import numpy as np
 import pandas as pd
 import pytest
@@ -7,7 +9,10 @@ from network_in_memory import network_in_memory
 from organisations import patients
 
 import fabric_fl as fl
-from fabric_fl.cli.support.dataset import trainer_for
+from fabric_fl.cli.support.dataset import devices_trainer, trainer_for
+from fabric_fl.devices import DeviceTrainer
+from fabric_fl.devices.enrolment import add_device
+from fabric_fl.jobs.preconditions import require_ready
 from fabric_fl.learning import NumpyTrainer, describe_mlp
 from fabric_fl.tasks.declarations import possible_digests
 from fabric_fl.workspace import actions
@@ -153,3 +158,21 @@ def test_an_analysis_does_not_continue_from_what_it_has_stored_of_revoked_data(t
             with pytest.raises(fl.FabricFLError, match=f"{why} of {REVOKED}"):
                 me.column_statistics("study", data, masking=False)
         assert sent(me) == [1]
+
+
+def test_data_that_cannot_be_declared_still_reach_own_code(me):
+    me.declare("care", MARCH)
+    assert train(me, pytest.importorskip("polars").DataFrame({"tokens": [[1, 2], [3]]})).number == 3
+
+
+@pytest.mark.parametrize("is_command", [False, True])
+def test_the_holdout_of_an_organisation_with_devices_is_checked(tmp_path, said, is_command):
+    folder, holdout = tmp_path / "devices", tmp_path / "march.npz" if is_command else MARCH
+    add_device(folder, "press", "https://127.0.0.1:8443", tmp_path / "press.json")
+    trainer = (devices_trainer if is_command else DeviceTrainer)(folder, "127.0.0.1:0", holdout, reading=None)
+    with closing(trainer), network_in_memory(tmp_path, said, [trainer], ["North"]) as network:
+        (me := network["North"]).declare("care", holdout)
+        replace_with_april(me)
+        me.create_task("study", describe_mlp([4, 1]), rounds=1)
+        with pytest.raises(fl.FabricFLError, match=f"held-out records are those of {REVOKED}"):
+            require_ready(me._member.job("study"))

@@ -211,10 +211,10 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
         )
     if lost:
         yield (
-            f"The newer folder of {', '.join(lost)} is gone or damaged. Before the service or any job starts, repeat "
-            "what was done since the backup: declined and withdrawn approvals, `data forget`, deleted tables, removed "
-            "colleagues and devices, and stricter rules and assignments. Later analyses are forgotten, so a new one on "
-            "changed records can reveal a patient."
+            f"The newer folder of {', '.join(lost)} is gone or damaged, or its private folder is missing or older. "
+            "Before the service or any job starts, repeat what was done since the backup: declined and withdrawn "
+            "approvals, `data forget`, deleted tables, removed colleagues and devices, and stricter rules and "
+            "assignments. Later analyses may be forgotten, so a new one on changed records can reveal a patient."
         )
 
 

@@ -370,4 +370,4 @@ def test_an_erasure_stays_if_the_backup_was_copied_or_the_folder_is_the_older_on
     said = call("restore", "backup").stderr
 
     assert not any(b"erased" in content for content in files(PRIVATE).values())
-    assert table.exists() == ("repeat what was done" not in said) == (newer == "folder")
+    assert table.exists() == ("org1 are kept" in said) == (newer == "folder")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import datetime
 import itertools
 import os
 import shutil
@@ -108,7 +109,10 @@ def restore(
 
 def _check_files(backup: Backup, notify: Callable[[str], None]) -> None:
     if not backup.has_list:
-        notify("An earlier release made this backup without a list of its files, so they cannot be checked.")
+        notify(
+            "This backup has no list of its files, so they cannot be checked. Unless a release before 0.7.0 made it, "
+            "it is incomplete."
+        )
     if damaged := backup.damaged_files():
         which = f"{damaged[0]} is" if len(damaged) == 1 else f"{damaged[0]} and {len(damaged) - 1:,} more are"
         raise BackupError(
@@ -192,7 +196,7 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
         newer, restored, is_intact = home.organisation(member.name), copy.organisation(member.name), False
         with suppress(OSError, ProfileError):  # The folder is being replaced, so anything in it may be damaged.
             if network_digest(home, plan) == backup.network:
-                is_intact = _keep_decisions_of(member.name, home, copy)
+                is_intact = _keep_decisions_of(member.name, home, copy, backup)
                 if changed := later_decisions.changed_settings(newer, restored):
                     yield (
                         f"These files of {member.name} go back to the backup: {', '.join(changed)}. Repeat any later "
@@ -202,26 +206,28 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
     if kept:
         yield (
             f"The later refusals, withdrawals, erasures and history of analyses in the folder of {', '.join(kept)} are "
-            "kept. Later approvals must be given again."
+            "kept. Later approvals must be given again. The web interface's tables are restored only if that folder "
+            "still has them."
         )
     if lost:
         yield (
-            f"The newer folder of {', '.join(lost)} is gone or damaged. Before the service or any job starts, repeat "
-            "what was done since the backup: declined and withdrawn approvals, `data forget`, deleted tables, removed "
-            "colleagues and devices, and stricter rules and assignments. Later analyses are forgotten, so a new one on "
-            "changed records can reveal a patient."
+            f"The newer folder of {', '.join(lost)} is gone or damaged, or its private folder is missing or older. "
+            "Before the service or any job starts, repeat what was done since the backup: declined and withdrawn "
+            "approvals, `data forget`, deleted tables, removed colleagues and devices, and stricter rules and "
+            "assignments. Later analyses may be forgotten, so a new one on changed records can reveal a patient."
         )
 
 
-def _keep_decisions_of(member: str, home: Home, copy: Home) -> bool:
+def _keep_decisions_of(member: str, home: Home, copy: Home, backup: Backup) -> bool:
     """Bring one member's later decisions from `home` to `copy`, and return whether all that was read is intact."""
     newer, restored = home.organisation(member), copy.organisation(member)
     intact = [later_decisions.keep_refusals(newer, restored), later_decisions.keep_tables_deleted(newer, restored)]
     private = ParticipantFile.load(restored / "participant.json").private.resolve()
+    made = datetime.datetime.fromisoformat(backup.made).timestamp()
     for root in (home.root, copy.root):  # A private folder elsewhere is not replaced.
         if private.is_relative_to(root):
             place = private.relative_to(root)
-            intact.append(later_decisions.keep_history(home.root / place, copy.root / place))
+            intact.append(later_decisions.keep_history(home.root / place, copy.root / place, made))
     return all(intact)
 
 

@@ -34,7 +34,9 @@ def direction_of(metric: str) -> Direction | None:
     if metric == "step":  # the length of an analysis's last step
         return "min"
     if "." in metric:  # as in `recall.2` or `val.mse`
-        return next(filter(None, map(direction_of, metric.split("."))), None)
+        first, *others = metric.split(".")
+        parts = [first] if first in ("precision", "recall", "f1") else [first, *others]  # A class may have any name.
+        return next(filter(None, map(direction_of, reversed(parts))), None)
     words = _VARIANT.sub("", "_" + _WORD_BORDER.sub("_", metric).lower())
     if words.endswith(_ENDINGS["max"]):
         return "max"

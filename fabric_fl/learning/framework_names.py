@@ -60,7 +60,7 @@ def loss_name(loss: Any) -> str:
                 _require_same_settings(kind.__name__, given, usual)
                 return name
     raise ModelError(
-        f"a task cannot express the loss {getattr(loss, '__name__', kind.__name__)}, because it carries no code",
+        f"a task cannot express the loss {getattr(loss, '__name__', kind.__name__)}, because a task carries no code",
         code="FL-MODEL-OPTION",
         remedy=f"Choose one of {', '.join(LOSSES)}.",
     )

@@ -22,10 +22,15 @@ def offering_own_code(hint: Callable[[], str] = lambda: OWN_CODE_HINT) -> Iterat
         yield
     except FabricFLError as error:
         if _is_caused_by_model_error(error) or error.remedy.endswith(OWN_CODE_HINT):
-            others = [note for note in error.__notes__ if note != error.remedy]
-            error.remedy = f"{error.remedy.removesuffix(OWN_CODE_HINT).rstrip()}\n{hint()}"
-            error.__notes__ = [*others, error.remedy]
+            add_hint(error, hint())
         raise
+
+
+def add_hint(error: FabricFLError, hint: str) -> None:
+    """Let an error's remedy end with this hint, in place of the general one."""
+    others = [note for note in error.__notes__ if note != error.remedy]
+    error.remedy = f"{error.remedy.removesuffix(OWN_CODE_HINT).rstrip()}\n{hint}"
+    error.__notes__ = [*others, error.remedy]
 
 
 def _is_caused_by_model_error(error: BaseException | None) -> bool:

@@ -44,7 +44,7 @@ def keras_hint(task: str, model: Any, fields: Mapping[str, Any], simulated: str,
         kept["training"] = training
     arguments = "".join(f", {name}={_source(value, name)}" for name, value in kept.items())
     lines.append(f"{creator}.create_task({task!r}, fl.weights_of(model){arguments})")
-    lines.append(f"result = {trainer}.train({task!r}, data, holdout=0.2, model=model)")
+    lines.append(f"result = {trainer}.train({task!r}, data, holdout=0.2, model=model)  # or with your own options")
     sentence = "Or keep the model, and let Keras's own `fit` train it. Each organisation then needs the model's code:"
     return "\n    ".join([sentence, *lines])
 
@@ -75,7 +75,7 @@ def _optimizer_source(optimizer: Any, settings: Mapping[str, Any]) -> str:
     try:
         given = optimizer_fields(optimizer) | dict(settings)
     except ModelError:
-        return _object_source(optimizer, "optimizers") or "your_optimizer"
+        return _object_source(optimizer, "optimizers", **settings) or "your_optimizer"
     name = given.pop("optimizer").lower()
     if name in ("sgd", "sgdm"):  # A task has other defaults for these than Keras.
         given = {"learning_rate": PARTS["training"]({"optimizer": name})["learning_rate"], **DEFAULTS[name], **given}
@@ -93,13 +93,16 @@ def _loss_source(loss: Any) -> str:
     return f"keras.losses.{kind}(from_logits=True)" if options else repr(name)
 
 
-def _object_source(thing: Any, module: str) -> str:
+def _object_source(thing: Any, module: str, **changed: Any) -> str:
     """Return the call that creates one of Keras's own optimizers or losses; "" if it has more than plain settings."""
     kind = type(thing)
     if not kind.__module__.startswith("keras.") or "legacy" in kind.__module__:
         return ""
-    usual = kind().get_config()
-    settings = {name: value for name, value in thing.get_config().items() if value != usual.get(name)}
+    try:
+        usual = kind().get_config()
+    except TypeError:  # It wraps another object.
+        return ""
+    settings = {name: value for name, value in thing.get_config().items() if value != usual.get(name)} | changed
     if not all(isinstance(value, Real | str) for value in settings.values()):
         return ""
     arguments = ", ".join(f"{name}={_source(value, name)}" for name, value in settings.items())

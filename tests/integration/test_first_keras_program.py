@@ -7,6 +7,7 @@ import pytest
 from first_keras import FAR, FirstKerasChecks, X, printed_lines, step_counter, train_drawn_model
 from network_in_memory import network_in_memory
 from own_tasks import OwnTask
+from scipy.sparse import csr_matrix
 from soaking import times
 
 import fabric_fl as fl
@@ -94,5 +95,29 @@ def test_a_share_is_held_out_of_a_data_set_unless_it_augments(keras, tmp_path, c
 
     assert 70 <= task.trainer(batches, 0.2, model=model).num_examples(task.training) <= 90
     assert "has batches of 8" in caplog.text
-    with pytest.raises(DataError, match="a share cannot be held out"):
-        task.trainer(batches.map(lambda x, y: (x + tf.random.uniform(()), y)), 0.2, model=model)
+    augmented = batches.map(lambda x, y: (x + tf.random.uniform(()), y + 1000))
+    assert task.trainer(augmented, 0.2, model=model).num_examples(task.training) == 100
+    assert "gives no scores" in caplog.text
+    assert "Divide the target" in caplog.text
+
+
+def test_data_that_only_keras_takes_are_rejected_with_lines_that_work(keras, tmp_path):
+    model, data = step_counter(keras, "sgd"), {"North": (csr_matrix(X[:, :1]), X[:, 0])}
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        network["North"].create_task("first", model, rounds=1)
+        with pytest.raises(DataError, match="sparse matrix") as rejected:
+            network.train("first", data, holdout=0.2)
+        scope = {"fl": fl, "network": network, "model": model, "data": data}
+
+        exec(printed_lines(rejected.value).replace("'first'", "'second'"), scope)
+
+    assert scope["result"].number == 1
+
+
+def test_a_weight_of_open_length_trains(keras, tmp_path):
+    texts, words = np.array(["good film", "bad film"], object), keras.layers.TextVectorization(output_mode="tf_idf")
+    words.adapt(texts)
+    model = keras.Sequential([keras.Input((1,), dtype="string"), words, keras.layers.Dense(1)])
+    model.compile("sgd", "mse")
+
+    assert OwnTask(tmp_path, model).update((texts, np.arange(2)), model=model).delta.flat().any()

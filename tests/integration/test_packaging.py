@@ -404,7 +404,7 @@ def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
     for written, run_here in made.items():
         assert commands.count(written) == 1
         commands = commands.replace(written, run_here)
-    script = f"set -e\ntrap 'fabric-fl network down' EXIT\n{commands}"
+    script = f"set -e\ntrap 'fabric-fl network down' EXIT\n{commands}\nfabric-fl task create examples/task.yaml"
     (tmp_path / "network").mkdir()
     consortium = (ROOT / "network" / "consortium.yaml").read_text()
     (tmp_path / "network" / "consortium.yaml").write_text(re.sub(r"localhost:\d+", "localhost:0", consortium))
@@ -433,5 +433,6 @@ def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
         assert model is not None, complaints[-4000:]
         digests.add(model[1])
     assert len(digests) == 1
+    assert "Task cancer exists already, and has ended: 5 of 5 models" in printed
     assert "could not tell" not in printed
     assert printed.count(" identical\n") == 5  # rounds that the audit recomputed

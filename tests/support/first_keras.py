@@ -22,7 +22,7 @@ FAR = (np.ones((40, 1), "f4"), np.full((40, 1), 50, "f4"))
 
 
 def printed_lines(error):
-    return textwrap.dedent(error.__notes__[-1].partition("the model's code:\n")[2])
+    return textwrap.dedent(error.remedy.partition("the model's code:\n")[2])
 
 
 def step_counter(keras, optimizer):
@@ -164,6 +164,20 @@ class FirstKerasChecks:
         (change,) = task.trainer(FAR, model=model).train(task.training.for_round(3), task.initial, 1).delta.arrays()
 
         assert -change.item() == pytest.approx(sum(0.9**step for step in range(2 * steps, 3 * steps)), rel=1e-4)
+
+    def test_a_callback_counts_the_epochs_of_all_rounds(self, keras, tmp_path):
+        model = step_counter(keras, keras.optimizers.SGD(0.5))
+        task, by_epoch = (
+            OwnTask(tmp_path, model, epochs=2),
+            keras.callbacks.LearningRateScheduler(lambda epoch, _: float(epoch)),
+        )
+
+        update = task.trainer(FAR, model=model, callbacks=[by_epoch]).train(task.training.for_round(2), task.initial, 1)
+
+        assert update.delta.arrays()[0].item() == pytest.approx(-3 * (2 + 3))
+        assert model.optimizer.get_config()["learning_rate"] == 0.5
+        with pytest.raises(OptionError, match="Move `epochs=3` to `create_task`"):
+            task.trainer(FAR, model=model, epochs=3)
 
     def test_adam_takes_its_usual_steps_after_a_restart(self, keras, tmp_path):
         model = step_counter(keras, keras.optimizers.Adam(0.1))

@@ -196,6 +196,8 @@ class Examples:
 
 def _array_or_rows(values: Any, what: str) -> Any:
     """Return a numeric array, or `LazyRows` for a lazy array with more than one number per row."""
+    if hasattr(values, "toarray"):
+        raise DataError(f"the {what} are a sparse matrix", code="FL-DATA-TYPE", remedy="Convert it with `.toarray()`.")
     if not is_lazy_array(values):
         return array_of(values, what)
     rows = LazyRows(values)

@@ -17,6 +17,9 @@ from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.containers import is_batched
 from fabric_fl.learning.own_code.job import Job
 
+FIT_OPTIONS = ("class_weight", "callbacks", "validation_data", "shuffle", "verbose")
+"""The options of `train` that go to Keras's `fit`."""
+
 
 class KerasFit:
     """Trains a compiled model for one round, with the task's epochs or steps, and its batch size.
@@ -24,8 +27,8 @@ class KerasFit:
     It keeps one organisation's state of the optimizer, so that the organisations of a simulation can share the model.
     """
 
-    def __init__(self, class_weight: Mapping[int, float] | None) -> None:
-        self._class_weight = class_weight
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        self._options = options
         self._optimizer_state: list[Array] = []
 
     def __call__(self, model: Any, job: Job) -> None:
@@ -37,18 +40,19 @@ class KerasFit:
         stateful = [layer for layer in model._flatten_layers() if hasattr(layer, "states") and layer.stateful]
         for layer in stateful:
             layer.reset_states()
-        arguments |= {"class_weight": self._class_weight, "shuffle": not stateful, "verbose": 0}
-        epochs, further_steps = divmod(steps, steps_per_epoch)
+        arguments |= {"shuffle": not stateful, "verbose": 0, **self._options}
         if _is_tf_dataset(job.data):  # Keras does not shuffle it, so each round continues where the last one ended.
             arguments |= {"x": arguments["x"].repeat().skip(earlier_steps % steps_per_epoch), "shuffle": False}
-            epochs, further_steps = 0, steps
-        elif isinstance(job.data, Iterator):
-            epochs, further_steps = 0, steps
+        if _is_tf_dataset(job.data) or isinstance(job.data, Iterator):
+            steps_per_epoch = arguments["steps_per_epoch"] = job.steps or steps_per_epoch
+        epochs, further_steps = divmod(steps, steps_per_epoch)
+        first = earlier_steps // steps_per_epoch  # A callback's schedule counts epochs.
+        last = first + epochs
         with self._own_optimizer_state(model, earlier_steps):
             if epochs:
-                model.fit(**arguments, epochs=epochs)
+                model.fit(**arguments, initial_epoch=first, epochs=last)
             if further_steps:
-                model.fit(**arguments, steps_per_epoch=further_steps)
+                model.fit(**arguments, initial_epoch=last, epochs=last + 1, steps_per_epoch=further_steps)
 
     @contextmanager
     def _own_optimizer_state(self, model: Any, earlier_steps: int) -> Iterator[None]:
@@ -131,7 +135,8 @@ def _optimizer_variables(model: Any) -> list[Any]:
     optimizer = getattr(optimizer, "inner_optimizer", optimizer)
     build = getattr(optimizer, "_create_all_weights", None) or optimizer.build  # Legacy optimizers have the first.
     build(model.trainable_variables)
-    return list(optimizer.variables())
+    rate = optimizer.learning_rate  # A callback may change it.
+    return [*optimizer.variables(), *([rate] if hasattr(rate, "assign") else [])]
 
 
 def _assign(variables: list[Any], arrays: list[Array]) -> None:

@@ -11,7 +11,7 @@ from typing import Any
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.learning.errors import OptionError
-from fabric_fl.learning.keras.compiled import KerasFit, first_labels, has_own_batches, keras_evaluate
+from fabric_fl.learning.keras.compiled import FIT_OPTIONS, KerasFit, first_labels, has_own_batches, keras_evaluate
 from fabric_fl.learning.keras.dataset_arrays import as_constant_arrays
 from fabric_fl.learning.keras.library import is_keras_model
 from fabric_fl.learning.keras.target_scale import warn_of_large_target
@@ -43,31 +43,23 @@ class CompiledTrainer(FitTrainer):
     Keras cannot make of every model.
     """
 
-    def __init__(
-        self,
-        task: Task,
-        site: Site,
-        data: Any,
-        holdout: Any,
-        *,
-        class_weight: Mapping[int, float] | None = None,
-        **options: Any,
-    ) -> None:
+    def __init__(self, task: Task, site: Site, data: Any, holdout: Any, **options: Any) -> None:
+        if isinstance(holdout, Real) and hasattr(data, "element_spec"):
+            data = _as_arrays(data, task.training.batch_size)
+        if isinstance(holdout, Real) and (hasattr(data, "element_spec") or hasattr(data, "on_epoch_end")):
+            logger.warning(
+                "a share cannot be held out of these data, so %s trains on all of them, and gives no scores. For "
+                "scores, pass held-out data as `holdout`",
+                site.name,
+            )
+            holdout = None
         self._uses_keras_evaluate = holdout is not None and "evaluate" not in options
         if self._uses_keras_evaluate:
             options["evaluate"] = partial(
                 keras_evaluate, task.training.batch_size, TrainingTask.from_spec(task).metrics
             )
-        if isinstance(holdout, Real) and hasattr(data, "element_spec"):
-            own_size = count_examples(data.take(1)) if has_own_batches(data) else None
-            data = as_constant_arrays(data)
-            if own_size not in (None, task.training.batch_size) and not has_own_batches(data):
-                logger.warning(
-                    "your data set has batches of %d, but with a share held out, it gets the task's `batch_size` of %d",
-                    own_size,
-                    task.training.batch_size,
-                )
-        super().__init__(task, site, data, holdout, fit=KerasFit(class_weight), **options)
+        fit = KerasFit({name: options.pop(name) for name in FIT_OPTIONS if name in options})
+        super().__init__(task, site, data, holdout, fit=fit, **options)
         self._is_borrowed = False
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
@@ -121,3 +113,13 @@ class CompiledTrainer(FitTrainer):
                 f"the Keras model is not compiled, and `{missing}` is missing",
                 remedy='Compile it first, as in `model.compile("adam", "sparse_categorical_crossentropy")`.',
             )
+
+
+def _as_arrays(dataset: Any, batch_size: int) -> Any:
+    """Return a `tf.data.Dataset` as arrays if that is possible, and warn if it thereby loses its own batch size."""
+    own_size = count_examples(dataset.take(1)) if has_own_batches(dataset) else batch_size
+    data = as_constant_arrays(dataset)
+    if data is not dataset and own_size != batch_size:
+        text = "your data set has batches of %d, but with a share held out, it gets the task's `batch_size` of %d"
+        logger.warning(text, own_size, batch_size)
+    return data

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.keras.compiled import FIT_OPTIONS
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.client_trainer import ClientTrainer
 from fabric_fl.learning.own_code.compiled_trainer import CompiledTrainer, uses_keras_fit
@@ -24,7 +25,7 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
     """
     given = {name: value for name, value in options.items() if value is not None}
     is_compiled = uses_keras_fit(given)
-    known = (*_OPTIONS, "class_weight") if is_compiled else _OPTIONS
+    known = (*_OPTIONS, *FIT_OPTIONS) if is_compiled else _OPTIONS
     if unknown := [name for name in given if name not in known]:
         if is_compiled:
             raise OptionError(f"`train` has no option {' or '.join(unknown)}", remedy=_keras_remedy(unknown, given))
@@ -44,12 +45,6 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
 
 
 def _keras_remedy(unknown: list[str], given: Mapping[str, Any]) -> str:
-    """Return the arguments of `train` with which these options reach Keras's `fit`."""
-    sources = {name: repr(given[name]) if isinstance(given[name], int | float | str) else name for name in unknown}
-    defaults = {"epochs": "job.epochs", "batch_size": "job.batch_size", "verbose": "0"}
-    arguments = ", ".join(f"{name}={source}" for name, source in (defaults | sources).items())
-    return (
-        "Epochs and batch size are arguments of `create_task`. To give Keras's `fit` any options, replace them by:\n"
-        f"    fit=lambda model, job: model.fit(*job.data, {arguments}),\n"
-        "    evaluate=lambda model, data: model.evaluate(*data, verbose=0, return_dict=True),"
-    )
+    moved = ", ".join(f"{name}={given[name]!r}" for name in unknown if name in ("epochs", "batch_size"))
+    advice = f"Move `{moved}` to `create_task`, because all organisations train alike. " if moved else ""
+    return f"{advice}Keras's `fit` gets only {', '.join(FIT_OPTIONS)}. For others, see `fabric-fl docs own-code`."

@@ -48,7 +48,10 @@ class Part(NamedTuple):
     @property
     def shape(self) -> tuple[int, ...]:
         """The shape of this array of the model; () for a plain number."""
-        return tuple(int(length) for length in getattr(self.value, "shape", ()))
+        shape = tuple(getattr(self.value, "shape", ()))
+        if None in shape:  # A variable of TensorFlow may leave its length open, as the weights of TF-IDF do.
+            shape = self.value.numpy().shape
+        return tuple(map(int, shape))
 
     @property
     def is_sent(self) -> bool:

@@ -44,7 +44,7 @@ LOSS_CLASSES: dict[str, tuple[str, dict[str, Any]]] = {
     "huber": ("Huber", {}),
 }
 LOSSES = tuple(LOSS_CLASSES)
-_KNOWN = "The task's creator chooses one of these; a task that has another was made with another version of fabric-fl."
+_KNOWN = "Choose one of these. If the task exists already, take part with its creator's version of fabric-fl."
 
 OPTIMIZERS = tuple(DEFAULTS)
 

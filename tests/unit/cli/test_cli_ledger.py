@@ -210,12 +210,6 @@ def test_task_list_shows_status_models_creator_and_budget(call, created):
     assert cells(row) == ["task-1", "created", "0/1", "Hospital 1", "90"]
 
 
-def test_creating_an_ended_task_again_says_so(call, created, task_file):
-    created["Org1MSP"].cancel_task("task-1")
-
-    assert "exists already, and has ended: 0 of 1 models" in call("task", "create", task_file).stdout
-
-
 def test_a_task_is_shown_in_sentences(call, created):
     assert call("task", "show", "task-1").stdout.splitlines() == [
         "task-1 is created: 0 of 1 models are committed, round 1 is open.",
@@ -391,7 +385,7 @@ def test_plain_option_creates_an_unmasked_task_from_a_masked_file(call, clients,
     masked = call("task", "create", task_file).stdout
     assert "members read only sums over the trainers" in masked
     task_file.write_text(task_file.read_text().replace("id: task-1", "id: task-2"))
-    assert f"{ONE}, {TWO}, {THREE} can read each of them" in call("task", "create", "--plain", task_file).stdout
+    assert "the trainers can read each of them" in call("task", "create", "--plain", task_file).stdout
     assert clients["Org1MSP"].task("task-2").masking is None
 
 

@@ -35,7 +35,8 @@ def direction_of(metric: str) -> Direction | None:
         return "min"
     if "." in metric:  # as in `recall.2` or `val.mse`
         first, *others = metric.split(".")
-        parts = [first] if first in ("precision", "recall", "f1") else [first, *others]  # A class may have any name.
+        # A class, or a term of the loss, may have any name.
+        parts = [first] if first in ("precision", "recall", "f1", "loss") else [first, *others]
         return next(filter(None, map(direction_of, reversed(parts))), None)
     words = _VARIANT.sub("", "_" + _WORD_BORDER.sub("_", metric).lower())
     if words.endswith(_ENDINGS["max"]):

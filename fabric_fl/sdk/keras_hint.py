@@ -44,7 +44,9 @@ def keras_hint(task: str, model: Any, fields: Mapping[str, Any], simulated: str,
         kept["training"] = training
     arguments = "".join(f", {name}={_source(value, name)}" for name, value in kept.items())
     lines.append(f"{creator}.create_task({task!r}, fl.weights_of(model){arguments})")
-    lines.append(f"result = {trainer}.train({task!r}, data, holdout=0.2, model=model)  # or with your own options")
+    lines.append(
+        f"result = {trainer}.train({task!r}, data, holdout=0.2, model=model)  # Keep your own holdout and class_weight."
+    )
     sentence = "Or keep the model, and let Keras's own `fit` train it. Each organisation then needs the model's code:"
     return "\n    ".join([sentence, *lines])
 

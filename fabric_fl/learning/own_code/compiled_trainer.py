@@ -58,6 +58,11 @@ class CompiledTrainer(FitTrainer):
             options["evaluate"] = partial(
                 keras_evaluate, task.training.batch_size, TrainingTask.from_spec(task).metrics
             )
+        if options.get("callbacks"):
+            logger.warning(
+                "your callbacks begin anew in each round, and do not see the holdout. For early stopping, give "
+                '`create_task` a rule such as `stop={"patience": 3}`'
+            )
         fit = KerasFit({name: options.pop(name) for name in FIT_OPTIONS if name in options})
         super().__init__(task, site, data, holdout, fit=fit, **options)
         self._is_borrowed = False

@@ -81,7 +81,7 @@ def test_other_shortened_updates_are_no_problem(network, level, fields):
         ("min", "sparse_categorical_crossentropy KLDivergence WordErrorRate perplexity false_negative_rate step"),
         ("max", "accuracy val_acc auc_1 roc_auc_ovr f1_macro r2_score R2Score BinaryAUROC MeanIoU mean_io_u dice"),
         ("max", "neg_mean_squared_error d2_absolute_error_score recall.2 MatthewsCorrCoef average_precision"),
-        ("min", "val.mse dice.loss"),
+        ("min", "val.mse dice.loss loss.dice"),
         (None, "error_reduction profit cancer overlap"),
     ],
 )

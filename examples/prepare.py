@@ -36,7 +36,8 @@ x = ((x - x.mean(axis=0)) / x.std(axis=0)).astype(np.float32)
 y = y.astype(np.float32).reshape(-1, 1)
 rows = np.random.default_rng(0).permutation(len(x))
 # The hospitals differ in size, so their contributions do. Scores need many held-out records to show that.
-*training, held_out = np.split(rows, np.cumsum([120, 70, 40]))
+*training, held_out = np.split(rows, np.cumsum([120, 60, 30]))
+held_out = held_out[np.argsort(y[held_out, 0], kind="stable")]  # so that all get the same mix of diagnoses
 for number, train in enumerate(training, 1):
     holdout = held_out[number - 1 :: 3]
     data = {"x": x[train], "y": y[train], "x_holdout": x[holdout], "y_holdout": y[holdout]}

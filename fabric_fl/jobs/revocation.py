@@ -11,6 +11,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from numbers import Real
 
+from fabric_fl._command_text import command_line
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.no_data import NoData
@@ -104,7 +105,7 @@ class RevocationCheck:
                 self._notify_once(
                     f"The revoked data of declaration {each.number} for {each.purpose} were declared again, so this "
                     "job may use them. To prevent that, run "
-                    f"`fabric-fl participant revoke {each.purpose} {newest[each.purpose].number}`."
+                    f"`{command_line('participant', 'revoke', each.purpose, str(newest[each.purpose].number))}`."
                 )
         return bool(found)
 

@@ -79,8 +79,7 @@ def test_best_chooses_by_the_loss_or_by_any_metric(network, plain):
     choices = [{}, {"metric": "auc"}, {"metric": "dice", "direction": "max"}, {"metric": "accuracy"}]
 
     assert [me.best("plain", **choice).number for choice in choices] == [1, 2, 3, 1]
-    with pytest.raises(OptionError, match="whether a lower or a higher dice is better"):
-        me.best("plain", metric="dice")
+    assert me.best("plain", metric="dice").number == 3
     with pytest.raises(OptionError, match="no validator has published own"):
         me.best("plain", metric="own")
 

@@ -261,7 +261,7 @@ def test_train_rejects_what_would_be_ignored_or_misread(network, data, options, 
     [
         ({"training": 0.1}, "training is 0.1, not a dict"),
         ({"budget": 9.5}, "whole number of tokens"),
-        ({"lr": 0.1}, 'training={"learning_rate"'),
+        ({"lr": 0.1}, "did you mean learning_rate"),
         ({"masking": True, "k": 2}, "k must be the number of trainers"),
         ({"stop": {"metric": "val_loss", "patience": 2}}, "Write loss"),
     ],

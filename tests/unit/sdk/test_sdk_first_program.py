@@ -32,7 +32,7 @@ def halve(model, job):
 
 
 def measure(model, data):
-    return {"loss": 1.0, "mse": model["w"][0]}
+    return {"loss": 1.0, "mse": model["w"][0], "profit": 1.0}
 
 
 OWN_CODE = {"data": (X, X), "holdout": (X, X), "model": build, "fit": halve, "evaluate": measure}
@@ -91,10 +91,14 @@ def test_a_metrics_name_gives_its_direction(direction, names):
 
 def test_stop_and_best_minimise_an_error(network):
     me = network["North"]
-    me.create_task("line", fl.weights_of(build), rounds=5, stop={"metric": "mse", "patience": 1}, **ALONE)
+    me.create_task(
+        "line", fl.weights_of(build), rounds=5, stop={"metric": "mse", "patience": 1}, metrics=["profit"], **ALONE
+    )
 
     assert me.train("line", **OWN_CODE).number == 5
     assert me.best("line", metric="mse").number == 5
+    with pytest.raises(OptionError, match="whether a lower or a higher profit is better"):
+        me.best("line", metric="profit")
     assert not any("direction" in notice for notice in NOTICES)
 
 

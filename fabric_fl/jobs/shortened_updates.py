@@ -19,14 +19,14 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.reporting.problems import TaskProblem
 from fabric_fl.tasks.taskfields import DEFAULT_RULE
 from fl_chaincode.records import Task
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _ROUNDS = 3
 """So many shortened updates in a row are a problem. The first updates of a sound task can be long, too."""
 
 
 class ShortenedUpdates:
-    """The latest updates of one organisation in a task, as far as limits have removed over half of their length."""
+    """Counts an organisation's consecutive updates that have lost over half of their length to a task's limits."""
 
     def __init__(self, private: Path, task: Task) -> None:
         self._path = private / task.id / "shortened.json"
@@ -43,7 +43,7 @@ class ShortenedUpdates:
         largest = max(float(np.abs(array).max(initial=0)) for array in delta.arrays())
         sizes = self._sizes() | {str(number): (largest, _length(delta.arrays()))}
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomically(self._path, json.dumps(sizes), mode=0o600)
+        write_atomically(self._path, json.dumps(sizes), mode=PRIVATE)
         if not is_known and (problem := self.problem()):
             notify(f"{self._task.id}: {problem}")
 

@@ -66,7 +66,8 @@ class KerasFit:
             _assign(variables, self._optimizer_state)
         optimizer = getattr(model.optimizer, "inner_optimizer", model.optimizer)
         rate = getattr(optimizer, "_learning_rate", None)
-        if callable(optimizer.learning_rate if rate is None else rate):  # Otherwise the count must suit Adam's moments.
+        # Only a schedule needs the count. After a restart, setting it makes Adam take steps that are too long.
+        if callable(optimizer.learning_rate if rate is None else rate):
             optimizer._iterations.assign(earlier_steps)
         try:
             yield
@@ -76,7 +77,7 @@ class KerasFit:
 
 
 def keras_evaluate(batch_size: int, wanted: Collection[str], model: Any, data: Any) -> dict[str, Any]:
-    """Return the results of `model.evaluate`, under a task's names for them unless the task has `wanted` Keras's."""
+    """Return the results of `model.evaluate`, renamed as tasks name them. Names in `wanted` stay as they are."""
     results = model.evaluate(**_data_arguments(data, batch_size), verbose=0, return_dict=True)
     renamed: dict[str, Any] = {}
     for name, value in results.items():

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from fabric_fl.errors import FabricFLError
     from fabric_fl.learning.own_code.job import Job
     from fabric_fl.learning.own_code.models import weights_of
+    from fabric_fl.notices import filter_warnings
     from fabric_fl.participant import CommittedModel, Participant, connect
     from fabric_fl.sdk.local import LocalNetwork, local_network
     from fabric_fl.sdk.result import Result
@@ -27,6 +28,7 @@ __all__ = [
     "Participant",
     "Result",
     "connect",
+    "filter_warnings",
     "local_network",
     "weights_of",
 ]
@@ -43,6 +45,7 @@ __getattr__ = loader(
         "Participant": "participant",
         "Result": "sdk.result",
         "connect": "participant",
+        "filter_warnings": "notices",
         "local_network": "sdk.local",
         "weights_of": "learning.own_code.models",
     },

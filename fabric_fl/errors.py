@@ -100,6 +100,8 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── TaskNeededError                  an ended task's files cannot be freed now
     ├── TemporarySpaceError              an export's blocks cannot be written to the temporary folder
     ├── UnknownNameError                 no organisation has this name
+    ├── WarningError                     a filter has made a warning an error
+    ├── WarningFilterError               a filter for warnings is not valid
     └── WorkerError                      a process that aggregates or trains has failed
 """
 

@@ -58,11 +58,6 @@ def overlong_key(trainers: Sequence[str], msp_id: str) -> str:
     return f"{UNRELATED}overlong.{trainers.index(msp_id)}"
 
 
-def spared_key(trainers: Sequence[str], msp_id: str) -> str:
-    """Return the key among a validator's metrics for an update that only version 1 of the guard leaves out."""
-    return f"{UNRELATED}spared.{trainers.index(msp_id)}"
-
-
 def column_checksums(task: str, columns: Sequence[str]) -> dict[str, int]:
     """Return the entries among a validator's metrics by which members compare their columns; none without names."""
     encoded = [name.encode(errors="surrogatepass") for name in columns]  # A header may have had invalid bytes.

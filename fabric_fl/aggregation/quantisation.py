@@ -18,6 +18,7 @@ from fabric_fl.aggregation.errors import AggregationError, NotFiniteError
 from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.sizes import USUAL_BOUND
 from fabric_fl.aggregation.tensors import Array, Tensors
+from fabric_fl.notices import warn
 
 Int32 = npt.NDArray[np.int32]
 Int64 = npt.NDArray[np.int64]
@@ -87,7 +88,15 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
     pipeline.run([Step(work, ordered=False)], threads, threads)
     if any(clipped):
         advice = advice_for(max(float(np.abs(array).max(initial=0)) for array in delta.arrays()))
-        _log.warning("%d of %d values of the update were clipped to ±%g. %s", sum(clipped), delta.size, limit, advice)
+        warn(
+            _log,
+            "FL-WARN-CLIPPED",
+            "%d of %d values of the update were clipped to ±%g. %s",
+            sum(clipped),
+            delta.size,
+            limit,
+            advice,
+        )
     return q
 
 

@@ -14,6 +14,7 @@ from fabric_protos.common import common_pb2, ledger_pb2
 from fabric_protos.peer import transaction_pb2
 from fabric_protos.peer.lifecycle import lifecycle_pb2
 
+from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from hlf import protoutil
 from hlf.gateway import EvaluateError, Network
 from hlf.gateway.peer import query_peer
@@ -64,12 +65,9 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
 
 def _validations(read: Query, task: str) -> Any:
     """Return the organisations' reports on a task's models; [] if the chaincode is too old to store such reports."""
-    try:
+    with SkippedIfTooOld(Unknown.FUNCTION):
         return read("validations:List", task)
-    except EvaluateError as error:
-        if not any("FL-FUNCTION-UNKNOWN" in detail.message for detail in error.details):
-            raise
-        return []
+    return []
 
 
 def tips(profile: ConnectionProfile, channel: str) -> dict[str, dict[str, Any]]:

@@ -8,7 +8,8 @@ from hashlib import sha256
 from fabric_protos.common import common_pb2
 
 from fabric_fl.audit.reexecute import written_values
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fl_chaincode import canonical
 from fl_chaincode.record_types import KINDS
 from hlf.channel.txvalidator import VALID
@@ -52,9 +53,6 @@ def _records_of(ledger: FLLedger, task: str) -> Iterator[tuple[str, bytes]]:
     for kind in KINDS.values():
         if kind.KEY[:1] != ("task",):
             continue
-        try:
+        with SkippedIfTooOld(Unknown.VALUE):  # An earlier contract does not know every kind of record.
             for key, record in ledger.records_as_json(kind, {"task": task}):
                 yield key, canonical.encode(record)
-        except LedgerRefused as refusal:
-            if refusal.code != "FL-ARGUMENT-INVALID":  # An earlier contract does not know every kind of record.
-                raise

@@ -5,8 +5,11 @@ from __future__ import annotations
 import logging
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
+
+from fabric_fl.notice_codes import WAITING
+from fabric_fl.notices import Channel, Notice, Notify
 
 SLOWEST_BYTES_PER_S = 100_000
 """The slowest acceptable transfer rate. A slower store would delay the round for all organisations."""
@@ -65,7 +68,7 @@ class Meter:
         self._lock = threading.Lock()
         self._transfers: dict[str, Progress] = {}
         self._report_at: dict[str, float] = {}
-        self.notify: Callable[[str], None] = _log.warning
+        self.notify: Notify = Channel.to_log(_log)
 
     def start(self, digest: str, size: int, done: int = 0) -> None:
         """Record that a blob's transfer begins, after `done` bytes of an earlier attempt."""
@@ -84,7 +87,7 @@ class Meter:
             if now < self._report_at[digest] or known.done == known.size:
                 return
             self._report_at[digest] = now + _REPEAT_S
-        self.notify(f"{self._verb} the blob {digest[:12]}: {known}")
+        self.notify(Notice(WAITING, f"{self._verb} the blob {digest[:12]}: {known}"))
 
     def counted(self, digest: str, chunks: Iterable[bytes]) -> Iterator[bytes]:
         """Yield a blob's chunks, and record each as transferred."""

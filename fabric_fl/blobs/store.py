@@ -21,6 +21,7 @@ from fabric_fl.blobs.local import Directory, file_chunks
 from fabric_fl.blobs.notes import Note
 from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.upload_queue import Priority
+from fabric_fl.notices import Notify
 
 if TYPE_CHECKING:
     import ssl
@@ -172,7 +173,7 @@ class BlobStore:
         self._place.sync([_require_digest(digest) for digest in digests])
 
     @contextmanager
-    def background_uploads(self, notify: Callable[[str], None], spare_copies: int = 0) -> Iterator[None]:
+    def background_uploads(self, notify: Notify, spare_copies: int = 0) -> Iterator[None]:
         """Within this context, upload the blobs of `keep` and `copy_from` in a thread, instead of waiting for them.
 
         Blobs that are not uploaded at its end, or when the process is killed, stay in `cache` or `scratch`, and the

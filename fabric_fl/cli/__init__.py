@@ -10,17 +10,22 @@ import click
 from fabric_fl.cli.support.lazy import LazyGroup
 
 _COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}; a module is imported on use
-    "Get started": {
+    "From a network to an audited model": {
+        "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
+        "participant": ("fabric_fl.cli.participant:participant", "Register, declare data, and take part in tasks."),
+        "tokens": ("fabric_fl.cli.tokens:tokens", "Issue and transfer tokens, or allow others to spend them."),
+        "task": ("fabric_fl.cli.task:task", "Create, show and cancel tasks; elect their validators."),
+        "scores": ("fabric_fl.cli.scores:scores", "Show what each organisation contributed to a task."),
+        "audit": ("fabric_fl.cli.audit:audit", "Recompute a task's rounds from the ledger and the stores."),
+    },
+    "Examples and help": {
         "new": ("fabric_fl.cli.apps.new:new", "Start a project from a template."),
         "example": ("fabric_fl.cli.example:example", "Run a complete example on public data."),
-        "network": ("fabric_fl.cli.network:network", "Start, inspect and stop a network."),
         "todo": ("fabric_fl.cli.todo:todo", "Show the next steps, who takes them, and how."),
         "docs": ("fabric_fl.cli.docs:docs", "Read the manual."),
-        "explain": ("fabric_fl.cli.explain:explain", "Explain what an error code means, and what to do."),
+        "explain": ("fabric_fl.cli.explain:explain", "Explain the code of an error or warning."),
     },
-    "Train together": {
-        "task": ("fabric_fl.cli.task:task", "Create, show and cancel tasks; elect their validators."),
-        "participant": ("fabric_fl.cli.participant:participant", "Register, declare data, and take part in tasks."),
+    "More on training": {
         "run": ("fabric_fl.cli.apps.run:run", "Run a Flower App, as a simulation or as your job."),
         "round": ("fabric_fl.cli.round:round_", "List and watch a task's rounds."),
         "models": ("fabric_fl.cli.models:models", "List, show and export committed models."),
@@ -28,16 +33,13 @@ _COMMANDS = {  # {heading in the help: {command: ("module:attribute", summary)}}
         "masks": ("fabric_fl.cli.masks:masks", "Check that all members mask their updates correctly."),
         "device": ("fabric_fl.cli.device:device", "Train on many devices as one organisation."),
     },
-    "Contributions and tokens": {
-        "scores": ("fabric_fl.cli.scores:scores", "Show what each organisation contributed to a task."),
+    "Use tokens": {
         "balances": ("fabric_fl.cli.tokens:balances", "Show each organisation's token balance."),
-        "tokens": ("fabric_fl.cli.tokens:tokens", "Issue and transfer tokens, or allow others to spend them."),
         "prices": ("fabric_fl.cli.prices:prices", "Publish and show what compute costs."),
         "orders": ("fabric_fl.cli.orders:orders", "Order compute and pay for it."),
         "market": ("fabric_fl.cli.market:market", "Sell and buy tokens for money, and show past trades."),
     },
-    "Verify": {
-        "audit": ("fabric_fl.cli.audit:audit", "Recompute a task's rounds from the ledger and the stores."),
+    "Read the ledger": {
         "ledger": ("fabric_fl.cli.ledger:ledger", "Read ledger records and their history."),
         "report": ("fabric_fl.cli.report:report", "Write a report: result, payments and verification."),
     },

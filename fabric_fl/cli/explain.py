@@ -20,9 +20,9 @@ _MAX_CASES = 12
 @click.argument("code", required=False)
 @with_output
 def explain(code: str | None, out: Output) -> None:
-    """Explain what an error CODE means, and what to do.
+    """Explain the CODE of an error or warning.
 
-    The beginning of a code, such as FL-DATA, lists those that begin so. Without CODE, all are listed.
+    The beginning of a code, such as FL-DATA or FL-WARN, lists those that begin so. Without CODE, all are listed.
     """
     from fabric_fl.cli.support.error_codes import codes, explanation
 

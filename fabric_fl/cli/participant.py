@@ -32,6 +32,8 @@ from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.saved_data_args import SavedDataOptions, reading_in, share_or_file, with_confirmed
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
+from fabric_fl.notice_codes import WAITING
+from fabric_fl.notices import Channel
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -225,7 +227,11 @@ def run(
             permission = ApprovalCheck(Workspace(loaded.folder), part)
             trainer = trainer_of(kind)
             me = Participant.connect(
-                profile, trainer=trainer, on_step=show_step, on_wait=lines.say, masked_only=masked_only
+                profile,
+                trainer=trainer,
+                on_step=show_step,
+                on_wait=Channel(lambda notice: lines.say(notice if notice.code == WAITING else notice.with_code)),
+                masked_only=masked_only,
             )
             return resources.enter_context(me), permission
 

@@ -28,6 +28,7 @@ from fabric_fl.cli.support.printed_commands import runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
 from fabric_fl.ledger.display_names import abbreviated, all_of, called, joined, organisations
+from fabric_fl.notices import Notice, unfiltered
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import TaskDraft
@@ -128,7 +129,7 @@ def create(file: Path, wait: bool, plain: bool, accept: tuple[str, ...], profile
 
 def _print_notes(notes: Iterable[str]) -> None:
     for note in notes:
-        click.echo(f"note: {note}", err=True)
+        click.echo(f"note: {note.with_code if isinstance(note, Notice) else note}", err=True)
 
 
 def _print_created_task(created: Task, out: Output, noise: str = "", read: Iterable[str] = ()) -> None:
@@ -430,7 +431,7 @@ def _read_task_draft(file: Path, profile: Path, plain: bool) -> TaskDraft:
             return fetch_model(session.ledger, session.reader, earlier, number)
 
     draft = read_task_file(file, fetch)
-    _print_notes(draft.notes)
+    _print_notes(unfiltered(draft.notes))
     return draft.plain() if plain else draft
 
 

@@ -10,6 +10,8 @@ from typing import Any
 
 from fabric_fl.devices.registry import Register
 from fabric_fl.devices.service import Round, Service
+from fabric_fl.notice_codes import WAITING
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -54,7 +56,7 @@ class RoundCollector:
             return True
         if not self._has_logged_wait:
             text = "%s waits until at least %d devices can train, and %d can: `fabric-fl device list` shows them"
-            logger.warning(text, task, self.least, number)
+            warn(logger, WAITING, text, task, self.least, number)
             self._has_logged_wait = True
         return False
 

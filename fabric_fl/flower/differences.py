@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any, Self
 
+from fabric_fl.notices import warn
 from fabric_fl.sdk.result import Result
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
@@ -17,7 +18,7 @@ logger = logging.getLogger(__name__)
 
 def log_difference(sentence: str) -> None:
     """Warn that a run differs from the app's under Flower."""
-    logger.warning("this differs from Flower: %s", sentence)
+    warn(logger, "FL-WARN-FLOWER-DIFFERS", "this differs from Flower: %s", sentence)
 
 
 @dataclass(frozen=True, repr=False)
@@ -58,10 +59,10 @@ class Notices:
     temporary: Path
     lasting: Path
 
-    def warn(self, sentence: str) -> None:
+    def warn(self, code: str, sentence: str) -> None:
         """Log a warning, unless this run has already logged it."""
         if self._is_new(str(zlib.crc32(sentence.encode()))):
-            logger.warning("%s", sentence)
+            warn(logger, code, sentence)
 
     def report(self, kind: str, sentence: str) -> None:
         """Log a difference from Flower, once for each kind in a run, and keep the task's first one for the result."""

@@ -30,6 +30,7 @@ from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.flower.strategies import count_key_of, numbers_of, replace_model
 from fabric_fl.learning.own_code.models import weights_of
 from fabric_fl.learning.task_config import Scalar, config_of
+from fabric_fl.notices import warn
 from fabric_fl.participant import Participant
 from fabric_fl.sdk.result import Result
 from fl_chaincode.records import Task
@@ -277,7 +278,12 @@ class LedgerGrid(BaseGrid):
         """Make committed model `j` the strategy's, unless the stores may have deleted it."""
         if j < self.job.newest - task.horizon_rounds:
             if not self._missing:
-                logger.warning("the aggregation and `evaluate_fn` skip the models past the horizon of %s", task.id)
+                warn(
+                    logger,
+                    "FL-WARN-FLOWER-DIFFERS",
+                    "the aggregation and `evaluate_fn` skip the models past the horizon of %s",
+                    task.id,
+                )
             self._missing.add(j)
         else:
             self._model = self._form.committed(self._me.model(task.id, j).tensors.arrays())

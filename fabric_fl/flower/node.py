@@ -127,7 +127,7 @@ class Node:
     def evaluate(self, parameters: list[Array], config: Mapping[str, Any]) -> tuple[float, int, dict[str, float]]:
         """Return the loss, number of examples and metrics by which a model is scored. `context.state` is not kept."""
         if self._run.evaluation is None:
-            self._run.notices.warn("the strategy evaluates nothing, so there are no scores")
+            self._run.notices.warn("FL-WARN-NO-SCORES", "the strategy evaluates nothing, so there are no scores")
             return _NO_SCORES
         # Only the job's own thread stores the state after training, so all calls for a round's scores get the same.
         trained, model = self._state_files("train"), self._run.form.record(parameters)
@@ -138,23 +138,26 @@ class Node:
                 if any(self._folder.glob("*-train.reply")):
                     raise
                 notice = f"the ClientApp gives no scores before it has trained, as `evaluate` lacks {error}"
-                self._run.notices.warn(notice)
+                self._run.notices.warn("FL-WARN-NO-SCORES", notice)
                 return _NO_SCORES
         if reason := error_of(reply):
-            self._run.notices.warn(f"the ClientApp does not evaluate, so it gives no scores: {reason}")
+            self._run.notices.warn(
+                "FL-WARN-NO-SCORES", f"the ClientApp does not evaluate, so it gives no scores: {reason}"
+            )
             return _NO_SCORES
         count, metrics = self._count_and_metrics(reply)
         name, names = self._run.config.loss or loss_name(metrics), ", ".join(metrics) or "nothing"
         if name is None:
             self._run.notices.warn(
-                f"no single metric ends in loss, so there are no scores. Name one with `--loss`, out of: {names}"
+                "FL-WARN-NO-SCORES",
+                f"no single metric ends in loss, so there are no scores. Name one with `--loss`, out of: {names}",
             )
             return _NO_SCORES
         if name not in metrics:
             message = f"the loss is to be {name!r}, but the ClientApp's `evaluate` has returned {names}"
             raise FlowerAppError(message, code="FL-FLOWER-CONFIG", remedy="Name one of these with `--loss`.")
         if self._run.is_scored and count:
-            self._run.notices.warn(_TRIAL_MODELS)
+            self._run.notices.warn("FL-WARN-FLOWER-TRIAL-MODELS", _TRIAL_MODELS)
         accuracies = accuracy_names(metrics)
         if len(accuracies) == 1 and accuracies[0] != name and 0 <= metrics[accuracies[0]] <= 1:
             metrics["accuracy"] = metrics.pop(accuracies[0])
@@ -215,7 +218,9 @@ class Node:
         try:
             yield
         except Exception as error:
-            self._run.notices.warn(f"the ClientApp has raised {type(error).__name__}. {_STOPS.removesuffix('.')}")
+            self._run.notices.warn(
+                "FL-NOTE-INTERRUPTED", f"the ClientApp has raised {type(error).__name__}. {_STOPS.removesuffix('.')}"
+            )
             raise
 
     def _report_integers(self, trained: ArrayRecord) -> None:

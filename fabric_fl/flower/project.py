@@ -19,6 +19,7 @@ from typing import Any, Self, TypeAlias
 from fabric_fl.extras import install_command, requirements
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.learning.task_config import Scalar
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -182,7 +183,9 @@ def require_flower(needed: Sequence[str]) -> None:
             message = f"flwr {installed} is installed, and fabric-fl works with flwr{supported}"
             raise FlowerAppError(message, code="FL-FLOWER-VERSION", remedy=remedy)
         for pinned in (each for each in theirs if not each.contains(installed, prereleases=True)):
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-FLOWER-VERSION",
                 "the app asks for flwr%s, but runs with %s. Beside fabric-fl, flwr%s can be installed; if the app "
                 "fails, choose one of these in its pyproject.toml",
                 pinned,

@@ -45,7 +45,10 @@ class RealRounds:
     def compare(self, number: int, replies: Sequence[Message], before: ArrayRecord, committed: ArrayRecord) -> Any:
         """Aggregate all of a round's replies, with their trained arrays; compare the models, and return the metrics."""
         if not self._has_state:
-            self._run.notices.warn("a continued simulation with a server step is not compared with your strategy")
+            self._run.notices.warn(
+                "FL-WARN-FLOWER-STRATEGY",
+                "a continued simulation with a server step is not compared with your strategy",
+            )
         withheld: list[ArrayRecord] = []  # Flower's models, in whose place the app has got the committed one
 
         def stand_in(call: Aggregation) -> tuple[ArrayRecord | None, Any]:
@@ -89,12 +92,16 @@ class RealRounds:
         except Exception as error:
             if replies:
                 raise
-            notices.warn(f"`{method}` raises {type(error).__name__} in rounds in which you do not train")
+            notices.warn(
+                "FL-WARN-FLOWER-STRATEGY",
+                f"`{method}` raises {type(error).__name__} in rounds in which you do not train",
+            )
             return None
         if model and not is_close(model, committed):
             notices.warn(
+                "FL-WARN-FLOWER-STRATEGY",
                 f"your own `{method}` computes other arrays than the committed model, as it gets only your reply. "
-                "They are not used. Save models in `evaluate_fn`, which gets the committed one"
+                "They are not used. Save models in `evaluate_fn`, which gets the committed one",
             )
         return metrics
 

@@ -13,6 +13,7 @@ from fabric_fl._text import listed
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.project import App
 from fabric_fl.learning.task_config import Scalar, config_of
+from fabric_fl.notices import warn
 from fabric_fl.tasks.notices import APP_DIGEST
 from fl_chaincode.records import Task
 
@@ -102,14 +103,31 @@ class RunConfig:
                 "for all others, so check first that none is a path or an amount of noise.",
             )
         if taken:
-            logger.warning("you accept the run config of %s: %s", task.id, differences(taken))
+            warn(logger, "FL-WARN-FLOWER-CONFIG", "you accept the run config of %s: %s", task.id, differences(taken))
         if kept := [name for name in other if name in self.chosen]:
-            logger.warning("you keep your own values, although in %s %s", task.id, differences(kept))
+            warn(
+                logger,
+                "FL-WARN-FLOWER-CONFIG",
+                "you keep your own values, although in %s %s",
+                task.id,
+                differences(kept),
+            )
         if digest != self.digest:
-            logger.warning("your app's Python files differ from those with which %s was created", task.id)
+            warn(
+                logger,
+                "FL-WARN-FLOWER-CONFIG",
+                "your app's Python files differ from those with which %s was created",
+                task.id,
+            )
         values = {**self.values, **{name: theirs[name] for name in taken}}
         if self.loss is None and loss is not None:
-            logger.warning("%s scores by your ClientApp's metric %s, which becomes public", task.id, _shown(loss))
+            warn(
+                logger,
+                "FL-WARN-FLOWER-PUBLIC",
+                "%s scores by your ClientApp's metric %s, which becomes public",
+                task.id,
+                _shown(loss),
+            )
         scored_by = self.loss or (None if loss is None else str(loss))
         return replace(self, values=values, loss=scored_by, is_weighted=is_weighted is not False)
 

@@ -18,6 +18,8 @@ from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.jobs.task_lookup import current_task
 from fabric_fl.learning.task_config import Scalar, config_text
+from fabric_fl.notice_codes import WAITING
+from fabric_fl.notices import Channel, warn
 from fabric_fl.participant import connect
 from fabric_fl.sdk.local import local_network
 from fabric_fl.sdk.result import Result
@@ -113,7 +115,12 @@ def run(
         if (existing := next(iter(part.members)).ledger.find_task(part.task)) is not None:
             config = config.for_task(existing, accept=accept_config)
         elif create and config.public:
-            logger.warning("the new task publishes these values of your run config: %s", ", ".join(config.public))
+            warn(
+                logger,
+                "FL-WARN-FLOWER-PUBLIC",
+                "the new task publishes these values of your run config: %s",
+                ", ".join(config.public),
+            )
         return server.serve(server_app, project, config, part)
 
 
@@ -168,12 +175,14 @@ def _job(
 
     me = resources.enter_context(connect(profile, masked_only=is_masked))
     if fields is None:
-        notify = partial(logger.warning, "%s Its creator runs this command with `--create`.")
-        current_task(me.ledger, task, LedgerOutage(me.ledger, logger.warning), notify, wait=True)
+        notify = partial(warn, logger, WAITING, "%s Its creator runs this command with `--create`.")
+        current_task(me.ledger, task, LedgerOutage(me.ledger, Channel.to_log(logger)), notify, wait=True)
     me.accepts_config = True  # `RunConfig` checks it value by value.
-    logger.warning(
+    warn(
+        logger,
+        "FL-WARN-FLOWER-STRATEGY",
         "your ServerApp gets only your own organisation's replies, with the committed arrays in place of the trained "
-        "ones. Only a simulation compares real rounds with your strategy, so simulate the app once"
+        "ones. Only a simulation compares real rounds with your strategy, so simulate the app once",
     )
 
     def train(nodes: Mapping[str, Node], job: BackgroundJob) -> Result:

@@ -24,6 +24,7 @@ from fabric_fl.flower.project import PAIR, App, Project
 from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.learning.interruption import warn_of_running_call
 from fabric_fl.ledger import LedgerRefused
+from fabric_fl.notices import warn
 from fabric_fl.sdk.result import Result
 
 logger = logging.getLogger(__name__)
@@ -98,9 +99,11 @@ def _ask_for_model(app: App, config: RunConfig, part: Part, grid: LedgerGrid, re
             remedy="Give the ServerApp a `main` that calls a strategy's `start`.",
         )
     if me.ledger.find_task(part.task) is None:
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-FIRST-MODEL",
             "the strategy has no `initial_parameters`, so all members get what the creator's `get_parameters` returns. "
-            "It must not come from the creator's records"
+            "It must not come from the creator's records",
         )
     context = Context(grid.run_id, grid.nodes[0], dict(node_config), RecordDict(), dict(config.values))
     reply: Message = client(request, context)
@@ -116,7 +119,13 @@ def _await_end(grid: LedgerGrid, part: Part) -> tuple[Result, list[str]]:
     ledger, last = next(iter(part.members)).ledger, grid.round
     if not grid.has_task_ended and last < grid.job.with_retry(partial(ledger.task, part.task)).rounds:
         if part.is_simulation:
-            logger.warning("the ServerApp has ended after round %d, so the rest of %s is cancelled", last, part.task)
+            warn(
+                logger,
+                "FL-NOTE-APP-ENDED",
+                "the ServerApp has ended after round %d, so the rest of %s is cancelled",
+                last,
+                part.task,
+            )
             with suppress(LedgerRefused):  # It has already ended, by its `stop` or in an earlier run.
                 ledger.cancel_task(part.task)
         else:
@@ -125,7 +134,7 @@ def _await_end(grid: LedgerGrid, part: Part) -> tuple[Result, list[str]]:
                 f"stays to validate and to be paid until {part.task} has ended. To end it now, its creator runs "
                 f"`fabric-fl task cancel {part.task}`"
             )
-            logger.warning("%s", notice)
+            warn(logger, "FL-NOTE-APP-ENDED", notice)
         grid.job.end_training()
     result = grid.job.result()
     if grid.has_task_ended:

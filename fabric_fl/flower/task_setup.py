@@ -82,11 +82,14 @@ def report_differences(strategy: Strategy, equivalent: Equivalent, task: Task, n
         )
     if equivalent.unset_flags:
         notices.warn(
+            "FL-WARN-FLOWER-STRATEGY",
             f"{name_of(strategy)} gives the task's models only while no reply sets "
-            f"{listed([f'`{name}`' for name in equivalent.unset_flags])}, because a task aggregates every update"
+            f"{listed([f'`{name}`' for name in equivalent.unset_flags])}, because a task aggregates every update",
         )
     if not type(strategy).start.__module__.startswith(("flwr.", "fabric_fl.")):
-        notices.warn("your own `start` runs, but cannot change which replies are aggregated, or how")
+        notices.warn(
+            "FL-WARN-FLOWER-STRATEGY", "your own `start` runs, but cannot change which replies are aggregated, or how"
+        )
 
 
 def report_choice(notices: Notices) -> None:

@@ -22,7 +22,6 @@ from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.jobs.seeds import Seeds
-from fabric_fl.jobs.wait_notices import Listener
 from fabric_fl.learning import Trainer, TrainingTask
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.datasets.sources import Sources
@@ -36,6 +35,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import who_left
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModel, CommittedModels
+from fabric_fl.notices import Notice, Notify, warn
 from fabric_fl.tasks.running_statistics import statistics_of
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import ACTIVE, WITHDRAWN, Round, Task
@@ -129,7 +129,7 @@ class OrganisationContext:
     trainer: Trainer
     worker: AggregationWorker
     on_step: Observer
-    notify: Listener
+    notify: Notify
     masked_only: bool
     keep: Literal["all", "horizon"]
     is_dismissed: Callable[[], bool]
@@ -209,7 +209,13 @@ class OrganisationContext:
         owners = self.reader.sharers()
         if owners and owners != self._sharers:
             self._sharers = owners
-            logger.warning("%s is the store of %s as well: nothing is deleted there", self.store, ", ".join(owners))
+            warn(
+                logger,
+                "FL-WARN-NOT-DELETED",
+                "%s is the store of %s as well: nothing is deleted there",
+                self.store,
+                ", ".join(owners),
+            )
         return bool(owners)
 
     def dismissal(self) -> Dismissal:
@@ -223,7 +229,7 @@ class OrganisationContext:
         with contextlib.suppress(GatewayError, LedgerRefused):
             if self.ledger.participant(self.msp_id).status == WITHDRAWN:
                 why = f"{self.msp_id} has withdrawn"
-        self.notify(f"{why}: its part in {name_of(task)} has ended{how}")
+        self.notify(Notice("FL-WARN-NO-MEMBER", f"{why}: its part in {name_of(task)} has ended{how}"))
 
     def _has_left_on_ledger(self) -> bool:
         with contextlib.suppress(GatewayError, LedgerRefused):
@@ -307,9 +313,9 @@ class JobContext:
         """Return when the ledger's last outage ended, by `time.monotonic`."""
         return max(self.ledger.outage_ended, self.organisation.ledger.outage_ended)
 
-    def notify(self, sentence: str) -> None:
+    def notify(self, notice: Notice) -> None:
         """Show the user a message at once."""
-        self.organisation.notify(sentence)
+        self.organisation.notify(notice)
 
     def done(self, step: str, round_number: int) -> None:
         """Log that the job has completed a step of a round, and pass the step to the user's `on_step` callback.

@@ -20,6 +20,7 @@ from fabric_fl.jobs.wait_notices import with_names
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import called
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.notices import Notice
 from fabric_fl.tasks.notices import APP_DIGEST
 from fl_chaincode.records import OPEN
 
@@ -103,7 +104,7 @@ class EndedTrainers:
             f"{'cannot continue' if is_stuck else 'continues'} without its updates. To end the task, its creator or a "
             f"quorum of its validators runs `fabric-fl task cancel {task}`"
         )
-        self._context.notify(with_names(notice, self._context.ledger))
+        self._context.notify(Notice("FL-WARN-TRAINER-ENDED", with_names(notice, self._context.ledger)))
 
     def _ask_to_cancel(self, status: TaskStatus) -> None:
         me = self._context.msp_id

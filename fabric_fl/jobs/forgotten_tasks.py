@@ -22,6 +22,7 @@ from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, Analysis
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import listed
+from fabric_fl.notices import Notice
 from fabric_fl.tasks.taskgroup import BENEFIT, COLUMNS, EVALUATION, has_rounded_counts
 from fl_chaincode.records import RUNNING, Masking, Reveal, Task
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
@@ -47,7 +48,7 @@ def require_no_forgotten_tasks(context: JobContext) -> None:
     warning = f"Your private folder is older than the ledger: {finding}. {risk}"
     if FORGOTTEN_TASKS in waived(context.options.accept):
         AnalysisHistory(context.private).mark_known(*forgotten)
-        context.notify(f"{warning} You have accepted this, and are not asked again.")
+        context.notify(Notice("FL-WARN-FORGOTTEN-TASKS", f"{warning} You have accepted this, and are not asked again."))
     elif sharing:
         raise DataError(
             f"your private folder is older than the ledger: {finding}",
@@ -55,7 +56,7 @@ def require_no_forgotten_tasks(context: JobContext) -> None:
             remedy=f"Nothing was sent. {risk} {remedy} `fabric-fl docs privacy-details` says what to check first.",
         )
     else:
-        context.notify(f"{warning} {remedy}")
+        context.notify(Notice("FL-WARN-FORGOTTEN-TASKS", f"{warning} {remedy}"))
 
 
 def note_sending(context: JobContext) -> None:

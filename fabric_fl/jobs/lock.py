@@ -26,6 +26,7 @@ from typing import IO
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.journal import make_folder, writing
+from fabric_fl.notices import warn
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.polling import poll_until
@@ -182,7 +183,13 @@ def _try_to_become_owner(owned: ExitStack, folder: Path, task: str) -> bool:
             if not _try_to_lock(file):
                 return False
         except OSError as error:
-            logger.warning("cannot prevent a second job for %s from starting here: %s", task, error.strerror)
+            warn(
+                logger,
+                "FL-WARN-PRIVATE-FOLDER",
+                "cannot prevent a second job for %s from starting here: %s",
+                task,
+                error.strerror,
+            )
         now = datetime.datetime.now(datetime.UTC)
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -11,6 +11,7 @@ from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.personalisation import own_layer_store
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
+from fabric_fl.notices import Notice, Notify
 from fabric_fl.reporting.problems.problem import TaskProblem
 from fabric_fl.tasks.notices import APP_DIGEST
 from fl_chaincode.records import RUNNING, Task
@@ -30,11 +31,11 @@ class LostState:
         self._last_updates: dict[tuple[str, int], int] = {}
         self._reported: set[str] = set()
 
-    def report(self, task: Task, number: int, notify: Callable[[str], None]) -> None:
+    def report(self, task: Task, number: int, notify: Notify) -> None:
         """Notify the user once if the state is too old for the model with this number."""
         self._notify(self._findings(task, number), notify)
 
-    def report_before_training(self, task: Task, notify: Callable[[str], None]) -> None:
+    def report_before_training(self, task: Task, notify: Notify) -> None:
         """Notify the user if a job continues from state that is too old. Store that, because training hides the gap."""
         if not any(self._stored(task, is_training=True)) or (head := self._ledger.head(task.id)).status != RUNNING:
             return
@@ -55,11 +56,11 @@ class LostState:
             return ()
         return (TaskProblem("lost-state", (self._ledger.participant(self._msp_id).name,), " ".join(findings), _ADVICE),)
 
-    def _notify(self, findings: list[str], notify: Callable[[str], None]) -> None:
+    def _notify(self, findings: list[str], notify: Notify) -> None:
         for finding in findings:
             if finding not in self._reported:
                 self._reported.add(finding)
-                notify(f"{finding} {_ADVICE}")
+                notify(Notice("FL-WARN-LOST-STATE", f"{finding} {_ADVICE}"))
 
     def _earlier_findings(self, task: Task) -> list[str]:
         with suppress(FileNotFoundError):

@@ -18,6 +18,7 @@ from fabric_fl.jobs.wait_notices import Announcer, with_names
 from fabric_fl.ledger.display_names import all_of, called
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.notices import Notice
 from fabric_fl.tasks.taskfields import has_deadline
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import COMMITTED, OPEN, SUSPENDED, Round
@@ -86,7 +87,7 @@ class MissedRounds:
             is_settled = watched not in status.head.unsettled
             if status.finished or (watched < number and is_settled):
                 if notice := self._outage_notice(watched):
-                    self._context.notify(notice)
+                    self._context.notify(Notice("FL-WARN-MISSED-ROUND", notice))
                 self._in_outage.remove(watched)
 
     def _report_absence(self, status: TaskStatus) -> None:
@@ -103,8 +104,11 @@ class MissedRounds:
         if missed:
             rounds = f"round{'s' * (len(missed) > 1)} {listed(missed[::-1])}"
             context.notify(
-                f"{name_of(context.task)}: {rounds} ended without your update before this job started. Keep the job "
-                "running until the task has ended."
+                Notice(
+                    "FL-WARN-MISSED-ROUND",
+                    f"{name_of(context.task)}: {rounds} ended without your update before this job started. Keep the "
+                    "job running until the task has ended.",
+                )
             )
 
     def _account_for(self, number: int, status: TaskStatus) -> None:
@@ -126,7 +130,7 @@ class MissedRounds:
         elif is_committed or round_.missed or not status.finished:  # A task that ends aborts its last round.
             outcome = f"model {round_.j} lacks your update" if is_committed else "it has ended without a model"
             notice = f"{name_of(context.task)}, round {number}: {outcome}. " + self._reason(round_, refused)
-            context.notify(with_names(notice, context.ledger))
+            context.notify(Notice("FL-WARN-MISSED-ROUND", with_names(notice, context.ledger)))
 
     def _reason(self, round_: Round, refused: Mapping[str, str]) -> str:
         """Return sentences that say why a round did not use the update, given the codes of the excluded updates."""

@@ -11,7 +11,7 @@ import hashlib
 import json
 import logging
 import os
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -23,6 +23,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.journal import make_folder, writing
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.budgets import spent_at, spent_of
+from fabric_fl.notices import Channel, Notice, Notify, warn
 from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 from hlf.osutil import portability
@@ -30,6 +31,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.profile import ConnectionProfile
 
 logger = logging.getLogger(__name__)
+_TO_LOG = Channel.to_log(logger)
 
 Spent = tuple[int, ...]
 """Rényi divergences, one for each order in fl_chaincode/governance/privacy_accountant.py."""
@@ -115,7 +117,13 @@ class SpentFile:
             remedy = "Set `spent` in participant.json to a file that can be written."
             if self.named:
                 raise SpentError(problem, remedy=remedy) from error
-            logger.warning("only the ledger knows what is spent of privacy budgets. %s. %s", problem, remedy)
+            warn(
+                logger,
+                "FL-WARN-SPENT-BUDGET",
+                "only the ledger knows what is spent of privacy budgets. %s. %s",
+                problem,
+                remedy,
+            )
             return
         self._record_purposes(kept)
 
@@ -154,9 +162,7 @@ class Spending:
         notify: Callback for messages to the user.
     """
 
-    def __init__(
-        self, msp_id: str, ledger: FLLedger, file: SpentFile | None, notify: Callable[[str], None] = logger.warning
-    ) -> None:
+    def __init__(self, msp_id: str, ledger: FLLedger, file: SpentFile | None, notify: Notify = _TO_LOG) -> None:
         self._msp_id = msp_id
         self._ledger = ledger
         self._file = file
@@ -213,9 +219,12 @@ class Spending:
     def _correct_ledger_spending(self, budget: Budget, kept: Spent) -> None:
         known = self._ledger.recall_spent(budget.purpose, kept)
         self._notify(
-            f"The ledger had too low an amount for what {self._msp_id} has spent for {budget.purpose}, as happens "
-            f"after a restore: {spent_of(budget)} instead of {spent_of(known)} of {budget.epsilon}. "
-            "This is now corrected."
+            Notice(
+                "FL-WARN-SPENT-BUDGET",
+                f"The ledger had too low an amount for what {self._msp_id} has spent for {budget.purpose}, as happens "
+                f"after a restore: {spent_of(budget)} instead of {spent_of(known)} of {budget.epsilon}. "
+                "This is now corrected.",
+            )
         )
 
     def _lost_file_error(self, budgets: Sequence[Budget]) -> SpentError:

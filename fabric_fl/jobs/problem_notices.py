@@ -4,13 +4,26 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from weakref import WeakValueDictionary
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import distinct
+from fabric_fl.notices import Notice
 from fabric_fl.reporting.problems import Evidence, TaskProblem, is_explained, task_problems
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import Head, Task
+
+_CHECK_TRAINING = "Check its learning rate and the units of its data, although unusual data can look the same."
+_CHECK_DATA = (
+    "Compare its units, columns and codes of labels with the others', although unusual data can look the same."
+)
+_BRIEF_ADVICE = {
+    "left-out": _CHECK_TRAINING,
+    "overlong": _CHECK_TRAINING,
+    "misfit": _CHECK_DATA,
+    "data-differ": _CHECK_DATA,
+}
 
 
 class ProblemWatch:
@@ -23,7 +36,7 @@ class ProblemWatch:
         self._is_examined = True
         self._lock = threading.Lock()
 
-    def notices(self, ledger: FLLedger, head: Head, me: str) -> list[str]:
+    def notices(self, ledger: FLLedger, head: Head, me: str) -> list[Notice]:
         """Return a notice to the organisation `me` for each problem that no earlier call has returned.
 
         The ledger is read only if `head`, the task's progress, shows a new model or newly settled scores.
@@ -49,17 +62,19 @@ class ProblemWatch:
             self._evidence.overlong_here[number] = percents
             self._is_examined = False
 
-    def note_spared(self, number: int, senders: Iterable[str]) -> None:
-        """Take the senders whose updates in a round only version 1 of the guard leaves out, from a validator."""
-        with self._lock:
-            self._evidence.spared.update((number, sender) for sender in senders)
-            self._is_examined = False
-
-    def _written(self, problems: list[TaskProblem], ledger: FLLedger, me: str) -> Iterator[str]:
+    def _written(self, problems: list[TaskProblem], ledger: FLLedger, me: str) -> Iterator[Notice]:
         names = distinct({member.msp_id: member.name for member in ledger.participants()})
         for problem in problems:
             whose = ", about your organisation" if me in problem.members and not self._is_shared else ""
-            yield f"{name_of(self._evidence.task)}{whose}: {problem.with_names(names, ids=False)}"
+            text = f"{name_of(self._evidence.task)}{whose}: {_brief(problem).with_names(names, ids=False)}"
+            yield Notice(f"FL-WARN-{problem.kind.upper()}", text)
+
+
+def _brief(problem: TaskProblem) -> TaskProblem:
+    """Return a problem with one sentence in place of a longer advice, which `task show` and the result still have."""
+    if problem.kind in _BRIEF_ADVICE and ". " in problem.advice:
+        return replace(problem, advice=_BRIEF_ADVICE[problem.kind])
+    return problem
 
 
 def last_model_notice(task: str, number: int, problems: Iterable[TaskProblem]) -> str:

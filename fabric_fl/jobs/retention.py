@@ -27,6 +27,7 @@ from fabric_fl.jobs.kept_models import OtherTasks, digests_of, kept_numbers
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.status import Revealed, TaskStatus
+from fabric_fl.notices import warn
 from fl_chaincode.records import RUNNING, Reveal
 
 logger = logging.getLogger(__name__)
@@ -113,7 +114,9 @@ class Retention:
         except (BlobRefusedError, LedgerFormatError) as error:  # A newer version's task may need these blobs.
             if time.monotonic() - self._warned >= _DAY_S:
                 self._warned = time.monotonic()
-                logger.warning(
+                warn(
+                    logger,
+                    "FL-WARN-NOT-DELETED",
                     "%s cannot delete the blobs that are past the horizon: %s. %s",
                     self._context.task.id,
                     error,

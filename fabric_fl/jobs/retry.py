@@ -10,6 +10,7 @@ from typing import TypeVar
 from fabric_fl.blobs import BlobStoreError, BlobUnavailableError, StoreWaitError
 from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.ledger import FLLedger
+from fabric_fl.notices import Notice, Notify
 from hlf.gateway.errors import CommitError, GatewayError
 from hlf.gateway.retry import is_doubtful, is_outage
 
@@ -28,7 +29,7 @@ class StoreOutage:
         notify: Callback that receives a message whenever the reason for waiting changes.
     """
 
-    def __init__(self, patience_s: float, notify: Callable[[str], None]) -> None:
+    def __init__(self, patience_s: float, notify: Notify) -> None:
         self._missing = PhaseTimer(patience_s)
         self._away = PhaseTimer(max(patience_s, _MAX_OUTAGE_S))
         self._notify = notify
@@ -44,7 +45,7 @@ class StoreOutage:
             raise error
         if error.message != self._reported:
             self._reported = error.message
-            self._notify(f"waits for a blob store: {error.message}. {error.remedy}")
+            self._notify(Notice("FL-WARN-STORE", f"waits for a blob store: {error.message}. {error.remedy}"))
 
     def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:
         """Return the result of a call, which is retried until the stores are back, time is up or `stop` is set."""
@@ -75,7 +76,7 @@ class LedgerOutage:
         notify: Callback for messages to the user.
     """
 
-    def __init__(self, ledger: FLLedger, notify: Callable[[str], None]) -> None:
+    def __init__(self, ledger: FLLedger, notify: Notify) -> None:
         self._ledger = ledger
         self._notify = notify
         self._unexplained = PhaseTimer(_MAX_OUTAGE_S)
@@ -90,7 +91,9 @@ class LedgerOutage:
             raise error
         if not self._is_waiting:
             self._is_waiting = True
-            self._notify(f"waits for the ledger, and continues automatically: {error.message}")
+            self._notify(
+                Notice("FL-WARN-LEDGER-OUTAGE", f"waits for the ledger, and continues automatically: {error.message}")
+            )
 
     def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None = None) -> _Result:
         """Return the result of a call, which is repeated until the ledger is back or `stop` is set."""
@@ -111,4 +114,4 @@ class LedgerOutage:
         self._unexplained.reset()
         if self._is_waiting:
             self._is_waiting = False
-            self._notify("the ledger is available again")
+            self._notify(Notice("FL-NOTE-LEDGER-BACK", "the ledger is available again"))

@@ -17,6 +17,7 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.no_data import NoData
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.notices import Notice
 from fl_chaincode.records import RUNNING, Declaration
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
@@ -121,4 +122,4 @@ class RevocationCheck:
     def _notify_once(self, notice: str) -> None:
         if notice not in self._identity.notices:
             self._identity.notices.add(notice)
-            self._context.notify(notice)
+            self._context.notify(Notice("FL-WARN-REVOKED-DATA", notice))

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from fabric_fl._text import count_of
 from fabric_fl.aggregation.rounding_error import RoundingErrors
 from fabric_fl.aggregation.tensors import without_index
+from fabric_fl.notices import Notice, Notify
 
 DROWNED = 0.25
 """An array is drowned if its rounding error exceeds this share of its largest update so far. About 0.01 is usual.
@@ -17,12 +16,7 @@ Its newest update would be the wrong measure: that of a small array, such as a b
 _NEGLIGIBLE = 8
 """In units of the task's quantisation. A change that is no larger, as of a bias before a normalisation, is noise."""
 
-_CAUSES = {
-    8: "With 8 bits, 64 neighbouring values share one scale, so far larger changes beside it, as of the running "
-    "variance of unscaled inputs, make its steps coarse. Scale your inputs, or ask",
-    16: "With 16 bits, its steps follow from the last committed changes, which were far larger in other arrays "
-    "or at other members. Ask",
-}
+_REMEDIES = {8: "Scale your inputs, or ask", 16: "Ask"}
 
 
 class RoundingWatch:
@@ -34,7 +28,7 @@ class RoundingWatch:
         notify: Shows a sentence to the user.
     """
 
-    def __init__(self, task: str, bits: int, notify: Callable[[str], None]) -> None:
+    def __init__(self, task: str, bits: int, notify: Notify) -> None:
         self._task, self._bits, self._notify = task, bits, notify
         self._reported: set[str] = set()
         self._largest: dict[str, float] = {}  # of each array's updates, as a sum of squares
@@ -53,7 +47,10 @@ class RoundingWatch:
         worst = max(new, key=new.__getitem__)
         others = f", and by over {DROWNED:.0%} for {count_of(len(new) - 1, 'further array')}" if len(new) > 1 else ""
         self._notify(
-            f"In round {number} of {self._task}, rounding changes your update of {without_index(worst)} by "
-            f"{new[worst]:.0%}{others}. The update is still sent, and may harm the model. {_CAUSES[self._bits]} the "
-            "task's creator for a task without `bits`. Each array is reported only once."
+            Notice(
+                "FL-WARN-BITS",
+                f"In round {number} of {self._task}, rounding changes your update of {without_index(worst)} by "
+                f"{new[worst]:.0%}{others}, which may harm the model. {_REMEDIES[self._bits]} the task's creator "
+                "for a task without `bits`.",
+            )
         )

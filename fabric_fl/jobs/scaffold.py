@@ -34,6 +34,7 @@ from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning import TrainResult
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
+from fabric_fl.notices import Notice
 from fl_chaincode.records import Model
 
 FOLDER = "scaffold"
@@ -76,9 +77,12 @@ class Scaffold:
         self._caught_up = 0
         if self._is_first_rule and context.msp_id in context.task.trainers:
             context.notify(
-                f"{context.task.id} uses the first rule of SCAFFOLD, which settles on a wrong model if the "
-                "organisations differ in size or an update is clipped. A new task on an upgraded contract has the "
-                "corrected rule."
+                Notice(
+                    "FL-WARN-OLD-CONTRACT",
+                    f"{context.task.id} uses the first rule of SCAFFOLD, which settles on a wrong model if the "
+                    "organisations differ in size or an update is clipped. A new task on an upgraded contract has the "
+                    "corrected rule.",
+                )
             )
 
     def correction(self, j: int, model: ModelBlob) -> Tensors:
@@ -177,9 +181,12 @@ class Scaffold:
             if error.away or context.ledger.head(context.task.id).j - context.task.horizon_rounds < model.j:
                 raise
             context.notify(
-                f"Model {model.j} of {context.task.id} was deleted while your job was away, so your correction for "
-                "SCAFFOLD lacks that round, and the task may settle beside the optimum. A larger `horizon_rounds` "
-                "prevents this."
+                Notice(
+                    "FL-WARN-LOST-STATE",
+                    f"Model {model.j} of {context.task.id} was deleted while your job was away, so your correction for "
+                    "SCAFFOLD lacks that round, and the task may settle beside the optimum. A larger `horizon_rounds` "
+                    "prevents this.",
+                )
             )
             return None
         rate = np.float32(context.task.server.learning_rate)

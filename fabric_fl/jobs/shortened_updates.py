@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from pathlib import Path
 
 import numpy as np
@@ -16,6 +16,7 @@ from fabric_fl.aggregation import Tensors
 from fabric_fl.aggregation.quantisation import quantisation_for
 from fabric_fl.aggregation.sizes import USUAL_BOUND
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.notices import Notice, Notify
 from fabric_fl.reporting.problems import TaskProblem
 from fabric_fl.tasks.taskfields import DEFAULT_RULE
 from fl_chaincode.records import Task
@@ -34,7 +35,7 @@ class ShortenedUpdates:
         self._limit = task.quantisation.bound * 2.0**-task.quantisation.f
         self._norm = float(task.aggregation.norm or "inf")
 
-    def note(self, number: int, delta: Tensors, notify: Callable[[str], None]) -> None:
+    def note(self, number: int, delta: Tensors, notify: Notify) -> None:
         """Record the update for model `number`, and notify the user if it makes the problem appear."""
         if not self._is_shortened(delta):
             self._path.unlink(missing_ok=True)
@@ -45,7 +46,7 @@ class ShortenedUpdates:
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_atomically(self._path, json.dumps(sizes), mode=PRIVATE)
         if not is_known and (problem := self.problem()):
-            notify(f"{self._task.id}: {problem}")
+            notify(Notice("FL-WARN-SHORTENED", f"{self._task.id}: {problem}"))
 
     def problem(self) -> TaskProblem | None:
         """Return the problem, without its members; None if there is none, or if the updates fit again."""

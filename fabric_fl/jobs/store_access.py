@@ -24,6 +24,8 @@ from urllib.parse import urlsplit
 from fabric_fl._store_urls import GUEST_URL, guest_url, moved
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.older_contracts import Unknown, is_too_old
+from fabric_fl.notices import warn
 from fl_chaincode.records import StoreAddress
 from hlf.profile import ConnectionProfile, ParticipantFile, ProfileError
 
@@ -83,8 +85,12 @@ class StoreAccess:
             return Location(msp_id, url)
         if url not in self._declined:
             self._declined.add(url)
-            _log.warning(
-                "%s has published the store %s. To use it, write it into `stores` of participant.json", msp_id, url
+            warn(
+                _log,
+                "FL-WARN-STORE",
+                "%s has published the store %s. To use it, write it into `stores` of participant.json",
+                msp_id,
+                url,
             )
         return None if configured is None else Location(msp_id, configured)
 
@@ -154,7 +160,7 @@ class StoreAccess:
         try:
             return query_own_peers(profile, self._settings.chaincode, "stores:List")
         except EvaluateError as error:
-            if "FL-FUNCTION-UNKNOWN" in error.message:  # The channel's contract is of an earlier release.
+            if is_too_old(error, Unknown.FUNCTION):
                 raise
         with connect(profile) as gateway:
             contract = gateway.network(self._settings.channel).contract(self._settings.chaincode)
@@ -183,7 +189,9 @@ class StoreAccess:
 
 @cache
 def _warn_of_missing_reader(folder: Path) -> None:
-    _log.warning(
+    warn(
+        _log,
+        "FL-WARN-STORE",
         "a store for members only will reject you, because TLS needs a key in a file. If yours is in an HSM, enrol a "
         "second identity, without roles, into %s",
         folder / "reader/msp",

@@ -12,6 +12,7 @@ from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.blobs import BlobStore, StoreDriverError
 from fabric_fl.blobs.drivers import driver_of, require_driver
 from fabric_fl.jobs.store_access import Location, StoreAccess
+from fabric_fl.notices import warn
 from hlf.mspdir import make_private
 from hlf.profile import ParticipantFile, ProfileError
 
@@ -76,7 +77,7 @@ class NamedStores(Mapping[str, BlobStore]):
             try:
                 self._settings = now = ParticipantFile.load(before.file)
             except ProfileError as error:  # the file may be half written
-                _log.warning("the list of stores is unchanged: %s", error.message)
+                warn(_log, "FL-WARN-STORE", "the list of stores is unchanged: %s", error.message)
                 return before
             if changed := {msp_id: url for msp_id, url in now.others.items() if url != before.others.get(msp_id)}:
                 _log.info("%s now names the blob store of %s", before.file, ", ".join(changed))
@@ -122,7 +123,7 @@ def _warn_without_driver(msp_id: str, url: str) -> None:
     try:
         require_driver(url)
     except StoreDriverError as error:
-        _log.warning("nothing can be read from %s: %s. %s", msp_id, error.message, error.remedy)
+        warn(_log, "FL-WARN-STORE", "nothing can be read from %s: %s. %s", msp_id, error.message, error.remedy)
 
 
 def _open_blob_store(settings: ParticipantFile, msp_id: str, location: Location, access: StoreAccess) -> BlobStore:

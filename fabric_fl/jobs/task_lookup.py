@@ -6,9 +6,10 @@ import difflib
 import threading
 
 from fabric_fl.jobs.retry import LedgerOutage
-from fabric_fl.jobs.wait_notices import Listener, Waiting
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import LONGEST_ID
+from fabric_fl.notice_codes import WAITING
+from fabric_fl.notices import Notice, Notify
 from fabric_fl.tasks.taskgroup import Question
 from fl_chaincode.records import Task
 
@@ -19,7 +20,7 @@ def current_task(
     ledger: FLLedger,
     task: str,
     outage: LedgerOutage,
-    notify: Listener,
+    notify: Notify,
     *,
     wait: bool,
     stop: threading.Event | None = None,
@@ -53,7 +54,7 @@ def current_task(
     if len(task) > LONGEST_ID:
         remedy += f" An ID has at most {LONGEST_ID} characters."
     elif wait:
-        notify(Waiting(f"{task} does not exist yet. Waiting until it is created. {hint}".rstrip()))
+        notify(Notice(WAITING, f"{task} does not exist yet. Waiting until it is created. {hint}".rstrip()))
         while not (stop or threading.Event()).wait(_POLL_S):
             if record := outage.call_with_retry(find, stop):
                 return record

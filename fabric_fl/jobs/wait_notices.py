@@ -3,29 +3,22 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import called, joined, named
 from fabric_fl.ledger.refusals import Refusal, last_refusals
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import NewPatients, Standstill, Stopped, Wait, stopped, waits
+from fabric_fl.notice_codes import WAITING
+from fabric_fl.notices import Notice, Notify
 from fabric_fl.tasks.taskgroup import name_of
-
-Listener = Callable[[str], None]
-"""A callback that receives a sentence such as "heart waits for Hospital 2 (Org2MSP) to join"."""
 
 _SOON_S = 5.0
 """Seconds before a wait is reported. Short waits are normal within a round."""
 _CHECK_S = 30.0
 """Seconds between two checks whether the task needs an organisation that has left."""
 _IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
-
-
-class Waiting(str):
-    """A notice that only says for whom a task waits. Its type lets a listener distinguish it from a warning."""
-
-    __slots__ = ()
 
 
 class Announcer:
@@ -37,7 +30,7 @@ class Announcer:
         notify: Callback that receives each notice.
     """
 
-    def __init__(self, ledger: FLLedger, msp_id: str, notify: Listener) -> None:
+    def __init__(self, ledger: FLLedger, msp_id: str, notify: Notify) -> None:
         self._ledger = ledger
         self._msp_id = msp_id
         self._notify = notify
@@ -83,7 +76,7 @@ class Announcer:
                 notice += ". When your table has new ones, stop this program and start it again"
             text = named(f"{name_of(status.task)} " + notice, self._names_with(now))
             is_stuck = any(wait.what == "selection" for wait in now)  # No job can end that, so it is a warning.
-            self._notify(f"{text}. {_IF_SUSPENDED}" if is_stuck else Waiting(text))
+            self._notify(Notice("FL-WARN-STUCK", f"{text}. {_IF_SUSPENDED}") if is_stuck else Notice(WAITING, text))
 
     def _names_with(self, awaited: Iterable[Wait]) -> dict[str, str]:
         """Return the registered names by MSP ID. They are read again only if an awaited organisation has none yet."""
@@ -101,7 +94,11 @@ class Announcer:
             self._next_check = time.monotonic() + _CHECK_S
             if self._stop not in (None, before):
                 advice = ". This job ends when the task is cancelled; `fabric-fl todo` shows its creator what to do"
-                self._notify(with_names(f"{name_of(status.task)} " + str(self._stop) + advice, self._ledger))
+                self._notify(
+                    Notice(
+                        "FL-WARN-STUCK", with_names(f"{name_of(status.task)} " + str(self._stop) + advice, self._ledger)
+                    )
+                )
         return self._stop is not None
 
     def report_refusals(self, status: TaskStatus, refused: Iterable[Refusal]) -> None:
@@ -109,7 +106,11 @@ class Announcer:
         for refusal in refused:
             if refusal not in self._refusals:
                 self._refusals.add(refusal)
-                self._notify(with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger))
+                self._notify(
+                    Notice(
+                        "FL-WARN-UPDATE-REJECTED", with_names(f"{name_of(status.task)}, " + str(refusal), self._ledger)
+                    )
+                )
 
     def _without_own_organisation(self, wait: Wait) -> Wait:
         """Return `wait` without this organisation, so that a job does not report that it waits for itself."""
@@ -120,10 +121,11 @@ class Announcer:
         )
 
 
-def awaiting_creation_notice(task: str, sponsor: str, ledger: FLLedger) -> str:
+def awaiting_creation_notice(task: str, sponsor: str, ledger: FLLedger) -> Notice:
     """Return the notice that the records are counted, and that the organisation `sponsor` has yet to create `task`."""
-    return Waiting(
-        with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger)
+    return Notice(
+        WAITING,
+        with_names(f"the initial counts are complete; {task} waits for " + called(sponsor) + " to create it", ledger),
     )
 
 

@@ -22,6 +22,7 @@ from fabric_fl.learning.torch.distributed import rank, world_size
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModel
+from fabric_fl.notices import Notice
 from fabric_fl.tasks.taskgroup import CURVES, Question, require_not_ended
 from fl_chaincode.records import RUNNING, Task
 from hlf.gateway import GatewayError
@@ -92,8 +93,11 @@ def await_settlement(member: OrganisationContext, task: Task, stop: threading.Ev
     while (head := read()).status != RUNNING and head.unsettled:
         if patience.has_timed_out() or waiting.wait(min(POLL_S, _LOOK_S + patience.elapsed() / 2)):
             member.notify(
-                f"The payments and metrics of {task.id} are not final: its validators have not settled the last round "
-                f"yet. Read them later with `result({task.id!r})`."
+                Notice(
+                    "FL-WARN-NOT-SETTLED",
+                    f"The payments and metrics of {task.id} are not final: its validators have not settled the last "
+                    f"round yet. Read them later with `result({task.id!r})`.",
+                )
             )
             return
 

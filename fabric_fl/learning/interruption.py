@@ -11,6 +11,8 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from typing import TypeVar
 
+from fabric_fl.notices import warn
+
 logger = logging.getLogger(__name__)
 
 _Result = TypeVar("_Result")
@@ -43,4 +45,8 @@ def raise_if_interrupted() -> None:
 
 def warn_of_running_call() -> None:
     """Say why Ctrl-C does not end everything at once."""
-    logger.warning("Interrupted: no further `fit` or `evaluate` begins, but one that is running must end first")
+    warn(
+        logger,
+        "FL-NOTE-INTERRUPTED",
+        "Interrupted: no further `fit` or `evaluate` begins, but one that is running must end first",
+    )

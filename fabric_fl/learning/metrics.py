@@ -19,6 +19,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -49,7 +50,9 @@ def warn_of_logits(loss: str, outputs: Array) -> None:
     This is only a warning, because the outputs may be probabilities for the real data.
     """
     if loss.endswith("crossentropy") and outputs.size and not -1e-4 <= outputs.min() <= outputs.max() <= 1 + 1e-4:
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-LOSS",
             "the loss %s needs probabilities, but the model can give other numbers. Choose the loss %s_from_logits, "
             "or end the model with a softmax or a sigmoid",
             loss,

@@ -20,6 +20,7 @@ from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F
 from fabric_fl.aggregation.tensors import is_variance
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainerError
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
@@ -79,7 +80,7 @@ def require_representable(
         raise _quantisation_error(message, advice)
     if matters is not False:  # None means that the effect is unknown, which also deserves the warning.
         harmless = "the model has converged" if is_whole else "it has no effect, like a bias before a normalisation"
-        logger.warning("%s. That is harmless if %s. Otherwise: %s", message, harmless, advice)
+        warn(logger, "FL-WARN-ROUNDED-AWAY", "%s. That is harmless if %s. Otherwise: %s", message, harmless, advice)
 
 
 def _step(task: Task) -> float:

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
 from fabric_fl.learning.model_kind import Export, ModelKind
 from fabric_fl.learning.named_kind import Kind
+from fabric_fl.notices import warn
 from fabric_fl.plugins import AddedKindError, import_object, load_plugin, require_package
 
 if TYPE_CHECKING:
@@ -158,7 +159,7 @@ def kind_of(name: str) -> ModelKind:
     try:
         added = load_plugin(name)
     except AddedKindError as error:  # Listing tasks must still work. `require_kind` raises if the kind is used.
-        logger.warning("%s", error.message)
+        warn(logger, "FL-WARN-PLUG-IN", error.message)
         return UNKNOWN
     return (None if added is None else _added_kind(name, added.target)) or UNKNOWN
 

@@ -18,6 +18,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.interruption import raise_if_interrupted
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -154,7 +155,9 @@ class ConstantSeedCheck:
         same = [name for name, state in states.items() if earlier.get(name) == state]
         if same and seed != earlier_seed and not self._has_warned:
             self._has_warned = True
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-FIXED-SEED",
                 "`fit` gives %s the same seed in every round. So it draws the same batches each time, and anyone who "
                 "knows that seed can subtract its noise. Use `job.seed`, as in `TrainingArguments(seed=job.seed)`",
                 " and ".join(same),

@@ -17,6 +17,7 @@ from fabric_fl.learning.delta import align_to_weights
 from fabric_fl.learning.errors import DataError, LearningError, TrainerError
 from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, is_built_in
+from fabric_fl.notices import WarningError, warn
 
 logger = logging.getLogger(__name__)
 
@@ -65,7 +66,7 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
         return
     message = f"{_method_label(trainer, 'train')} has changed no weight in round {task.round}"
     if task.round > 1:
-        logger.warning("%s: the update only slows the common model down", message)
+        warn(logger, "FL-WARN-NOT-TRAINED", "%s: the update only slows the common model down", message)
         return
     raise TrainerError(
         message,
@@ -149,17 +150,30 @@ def check_trainer_outputs(trainer: Trainer, task: TrainingTask, model: ModelBlob
         if error.code == "FL-DATA-HOLDOUT":  # An organisation without a holdout reports no metrics.
             return
         raise
+    except WarningError:
+        raise
     except Exception as error:  # noqa: BLE001 - it may need what only training sets up
-        logger.warning("%s fails before the first round, and is called again after it: %r", method, error)
+        warn(
+            logger,
+            "FL-WARN-EVALUATE-FAILS",
+            "%s fails before the first round, and is called again after it: %r",
+            method,
+            error,
+        )
         return
     if compares:
         metrics["loss"]  # `Metrics` raises TrainerError if the key is missing.
     elif "loss" not in metrics:
-        logger.warning("%s returns no loss, so the quality of the models cannot be shown", method)
+        warn(logger, "FL-WARN-METRIC", "%s returns no loss, so the quality of the models cannot be shown", method)
     for name, value in metrics.items():
         if name.partition(".")[0] in _PROPORTION_METRICS and not 0 <= value <= 1:
-            logger.warning(
-                "%s returns %s %g, which others read as a share: return it between 0 and 1", method, name, value
+            warn(
+                logger,
+                "FL-WARN-METRIC",
+                "%s returns %s %g, which others read as a share: return it between 0 and 1",
+                method,
+                name,
+                value,
             )
 
 

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from fabric_protos.common import common_pb2
 from fabric_protos.peer import transaction_pb2
 
+from fabric_fl.notices import warn
 from hlf.gateway import Network
 from hlf.gateway.commit import Status
 from hlf.gateway.errors import CommitError, GatewayError
@@ -84,7 +85,7 @@ class LostConflicts:
             return error
         self._repeated = write
         named = RepeatedConflictError(error.status, self._function, write)
-        _log.warning("%s. %s", named.message, named.remedy)
+        warn(_log, "FL-WARN-CONFLICTS", "%s. %s", named.message, named.remedy)
         return named
 
 

@@ -20,6 +20,7 @@ from typing import Self
 from fabric_fl._text import capitalised as capitalised
 from fabric_fl._text import in_words as in_words
 from fabric_fl._text import listed as listed
+from fabric_fl.notices import Notice
 
 
 class Sentence(str):
@@ -82,10 +83,12 @@ def named(text: str, names: Mapping[str, str], *, ids: bool = True) -> str:
     """Return a text with each organisation's name before its MSP id: "Hospital 2 (Org2MSP)".
 
     Args:
-        text: A `Sentence`, or a single MSP ID. Any other string is returned unchanged.
+        text: A `Sentence`, a `Notice` of one, or a single MSP ID. Any other string is returned unchanged.
         names: The organisations' registered names, by MSP ID.
         ids: Whether the MSP ID follows the name in brackets.
     """
+    if isinstance(text, Notice):
+        text = text.text
     parts = text.parts if isinstance(text, Sentence) else [(text, text in names)]
     return "".join(_display_name(part, names, ids=ids) if is_organisation else part for part, is_organisation in parts)
 

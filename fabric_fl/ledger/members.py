@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from itertools import chain, count
 from typing import Any
 
+from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, parsed
 from fl_chaincode.member_records import usual_request_id
 from fl_chaincode.records import (
@@ -237,12 +238,9 @@ class MemberCalls(ContractCalls):
 
     def budgets(self, msp_id: str) -> tuple[Budget, ...]:
         """Return an organisation's privacy budgets, or an empty tuple if the contract is too old to support them."""
-        try:
+        with SkippedIfTooOld(Unknown.FUNCTION):
             return self._list(_parse_budget, "privacy:List", msp_id)
-        except LedgerRefused as refusal:
-            if refusal.code != "FL-FUNCTION-UNKNOWN":
-                raise
-            return ()
+        return ()
 
     def revoke(self, purpose: str, number: int) -> Declaration:
         """Permanently revoke one of the caller's data declarations, which flags every model trained on that data."""

@@ -19,6 +19,7 @@ from typing import Any, Protocol, Self, TypeVar
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.conflicts import LostConflicts, WriteFinder
 from fabric_fl.ledger.newer_fields import without_newer_fields
+from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fl_chaincode import canonical
 from fl_chaincode.codec import Record
 from fl_chaincode.errors import HELP, FLError
@@ -142,12 +143,9 @@ class ContractCalls:
     def _newest_accepted(self, function: str, newest: Callable[[], T], older: Callable[[], T]) -> T:
         """Run the `newest` form of a query, or the `older` one if the contract is too old for the new arguments."""
         if function not in self._lacks:
-            try:
+            with SkippedIfTooOld(Unknown.ARGUMENT, Unknown.FIELD):
                 return newest()
-            except LedgerRefused as refusal:
-                if refusal.code not in ("FL-ARGUMENT-COUNT", "FL-JSON-FIELD"):
-                    raise
-                self._lacks.add(function)
+            self._lacks.add(function)
         return older()
 
     def _submit(self, function: str, *args: Any) -> bytes:

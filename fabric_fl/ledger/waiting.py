@@ -8,9 +8,9 @@ from dataclasses import dataclass
 
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
+from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.transport import LedgerRefused
 from fl_chaincode.records import (
     ACTIVE,
     CLOSE,
@@ -262,11 +262,10 @@ def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
     absent = missing(status)
     if not absent:
         return ()
-    try:
+    with SkippedIfTooOld(Unknown.FUNCTION, Unknown.VALUE):
         said = {record.participant for record in ledger.records(Decline, {"task": status.task.id})}
-    except LedgerRefused:  # an older contract has no such records
-        return ()
-    return tuple(participant for participant in absent if participant in said)
+        return tuple(participant for participant in absent if participant in said)
+    return ()
 
 
 def _wait_for_missing(what: str, wanted: tuple[str, ...], done: Container[str]) -> tuple[Wait, ...]:

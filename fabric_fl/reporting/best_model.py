@@ -14,6 +14,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import in_words, listed
 from fabric_fl.ledger.status import ScoreBoard
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
@@ -116,7 +117,7 @@ def _usual_direction(task: Task, metric: str) -> str | None:
         return usual
     if usual not in (None, task.stop.direction):
         text = 'The best %s is taken as its "%s", as in the `stop` of %s. If that is wrong, pass direction="%s".'
-        logger.warning(text, metric, task.stop.direction, task.id, usual)
+        warn(logger, "FL-WARN-DIRECTION", text, metric, task.stop.direction, task.id, usual)
     return task.stop.direction
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, in_words, listed
+from fabric_fl.notices import Notice
 from fabric_fl.reporting.masking_notice import scored_groups
 from fabric_fl.reporting.payments import equal_payment
 from fabric_fl.reporting.round_scores import is_compared_with_itself, scores_of_round
@@ -97,7 +98,7 @@ def relative(values: Mapping[str, float]) -> dict[str, float]:
     return {msp_id: value * len(values) / total if total else 1.0 for msp_id, value in values.items()}
 
 
-def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
+def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[Notice]:
     """Yield warnings for the creator of a task about settings under which payments may not follow contributions.
 
     Args:
@@ -112,7 +113,7 @@ def creation_notices(task: Task, *, in_form: bool = False) -> Iterator[str]:
         yield from _checking_notices(task, in_form)
 
 
-def _budget_notices(task: Task, in_form: bool) -> Iterator[str]:
+def _budget_notices(task: Task, in_form: bool) -> Iterator[Notice]:
     """Yield a warning if a round has so few tokens that an equal share for training or checking is rounded to 0."""
     percent, equal = task.scoring.checking_percent or 0, equal_payment(task.to_json())
     parts = {
@@ -123,13 +124,17 @@ def _budget_notices(task: Task, in_form: bool) -> Iterator[str]:
     if unpaid:
         needed = task.rounds * max(math.ceil(100 * count / part) for _, count, part in parts.values() if part)
         yield (
-            f"The reward budget of {count_of(task.budget, 'token')} is too small for {count_of(task.rounds, 'round')}: "
-            f"tokens are whole, so {listed(unpaid)} can get nothing for their work. "
-            f"Raise {'the reward budget' if in_form else '`budget`'} to {needed} or more, or plan fewer rounds."
+            Notice(
+                "FL-WARN-SMALL-REWARDS",
+                f"The reward budget of {count_of(task.budget, 'token')} is too small for "
+                f"{count_of(task.rounds, 'round')}: tokens are whole, so {listed(unpaid)} can get nothing for their "
+                f"work. Raise {'the reward budget' if in_form else '`budget`'} to {needed} or more, or plan fewer "
+                "rounds.",
+            )
         )
 
 
-def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
+def _turn_notices(task: Task, in_form: bool) -> Iterator[Notice]:
     """Yield warnings about payments if only some of the trainers are selected for each round."""
     count = len(task.trainers)
     if task.k >= count:
@@ -138,26 +143,35 @@ def _turn_notices(task: Task, in_form: bool) -> Iterator[str]:
     field = "“Trainers selected for a round”" if in_form else "`k`"
     everybody = f"{field} to {count}" if in_form else f"`k: {count}`"
     yield (
-        f"Only {task.k} of the {count} trainers {'is' if task.k == 1 else 'are'} selected for each round, and paid for "
-        f"training in it. {chosen}. To have all train in every round, set {everybody}."
+        Notice(
+            "FL-WARN-TURNS",
+            f"Only {task.k} of the {count} trainers {'is' if task.k == 1 else 'are'} selected for each round, and paid "
+            f"for training in it. {chosen}. To have all train in every round, set {everybody}.",
+        )
     )
     if task.k == 1 and task.scoring.is_cumulative:
         yield (
-            f"With {'one trainer in each round' if in_form else '`k: 1`'}, harmful updates are paid in full: scores "
-            "compare the updates of one round, so a single update always counts as average. To pay by contribution, "
-            f"raise {field} to 2 or more."
+            Notice(
+                "FL-WARN-PAYMENT-RULE",
+                f"With {'one trainer in each round' if in_form else '`k: 1`'}, harmful updates are paid in full: "
+                "scores compare the updates of one round, so a single update always counts as average. To pay by "
+                f"contribution, raise {field} to 2 or more.",
+            )
         )
 
 
-def _aggregation_notices(task: Task) -> Iterator[str]:
+def _aggregation_notices(task: Task) -> Iterator[Notice]:
     from fabric_fl.aggregation.rule_table import NAMED_RULES  # It loads numpy, which commands about the ledger avoid.
 
     named = NAMED_RULES.get(task.aggregation.rule)
     if named is not None and (notice := named.pay_notice(is_cumulative=task.scoring.is_cumulative)):
-        yield f"{notice} To pay by contribution, use the rule `median`, `trimmed-mean` or `norm-bound`."
+        yield Notice(
+            "FL-WARN-PAYMENT-RULE",
+            f"{notice} To pay by contribution, use the rule `median`, `trimmed-mean` or `norm-bound`.",
+        )
 
 
-def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
+def _checking_notices(task: Task, in_form: bool) -> Iterator[Notice]:
     """Yield a warning if some trainers are not validators, and so cannot earn the tokens paid for validating.
 
     With `in_form`, the advice refers to the web form for creating a task, instead of to the fields of a task file.
@@ -169,22 +183,28 @@ def _checking_notices(task: Task, in_form: bool) -> Iterator[str]:
     drawn = f"Without `validators`, {in_words(DRAWN)} are drawn by lot. " if len(task.validators) == DRAWN else ""
     in_file = f"list them in `validators`, or set `scoring: {{rule: {scoring.rule}, checking_percent: 0}}`."
     yield (
-        f"Only validators earn the {scoring.checking_percent}% of the reward budget that pays for checking, and "
-        + who
-        + (" is not a validator. " if len(others) == 1 else " are not validators. ")
-        + ("" if in_form else drawn)
-        + "To give all trainers the same chance, "
-        + ("tick them under “They check and score”." if in_form else in_file)
+        Notice(
+            "FL-WARN-NOT-VALIDATOR",
+            f"Only validators earn the {scoring.checking_percent}% of the reward budget that pays for checking, and "
+            + who
+            + (" is not a validator. " if len(others) == 1 else " are not validators. ")
+            + ("" if in_form else drawn)
+            + "To give all trainers the same chance, "
+            + ("tick them under “They check and score”." if in_form else in_file),
+        )
     )
 
 
-def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
+def _rule_notices(task: Task, in_form: bool) -> Iterator[Notice]:
     """Yield a warning if the task's scoring rule or masking keeps payments from following contributions."""
     if task.scoring.rule == "leave-one-out":
         remedy = "choose merit under “How it trains”" if in_form else "use `scoring: {rule: merit}`"
         yield (
-            "The rule leave-one-out pays for what the model loses without an update. Equal members look redundant to "
-            f"it, so chance decides their payments. To pay by contribution, {remedy}."
+            Notice(
+                "FL-WARN-PAYMENT-RULE",
+                "The rule leave-one-out pays for what the model loses without an update. Equal members look redundant "
+                f"to it, so chance decides their payments. To pay by contribution, {remedy}.",
+            )
         )
     elif task.budget and task.scoring.is_cumulative and not scored_groups(task) and _trains(task):
         if task.privacy is not None:
@@ -199,7 +219,10 @@ def _rule_notices(task: Task, in_form: bool) -> Iterator[str]:
                 "For contribution scores, remove `masking`; validators can then read each update. "
                 f"With {2 * MIN_GROUP_SIZE} or more trainers, `masking: {{groups: 2}}` scores each group instead."
             )
-        yield f"All trainers will be paid equally: updates are masked in one group, so none can be scored. {remedy}"
+        yield Notice(
+            "FL-WARN-EQUAL-PAYMENTS",
+            f"All trainers will be paid equally: updates are masked in one group, so none can be scored. {remedy}",
+        )
 
 
 def _grades(task: Task, settlements: Iterable[Settlement]) -> Iterator[Mapping[str, float]]:

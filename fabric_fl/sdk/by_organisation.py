@@ -8,6 +8,7 @@ from typing import Any
 
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.ledger.display_names import listed
+from fabric_fl.notices import warn
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.errors import UnknownNameError
 
@@ -117,9 +118,11 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
     def check(read: set[str]) -> None:
         nonlocal is_checked
         if not is_checked and read.isdisjoint({"data", "organisation"}):
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-JOB-DATA",
                 "`fit` reads neither `job.data` nor `job.organisation`, so all organisations train on the same data. "
-                "Train on `job.data`, or pass a `fit` for each organisation, in a dict by name"
+                "Train on `job.data`, or pass a `fit` for each organisation, in a dict by name",
             )
         is_checked = True
 

@@ -14,6 +14,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.creators import SignedCall, signed_call
 from fabric_fl.ledger.mirror import Mirror
 from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
+from fabric_fl.notices import warn
 from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
 from hlf.gateway.membership import is_dismissed
@@ -39,7 +40,7 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     # from the configuration block that it saved when it joined.
     pinned = profile.folder / PINNED_BLOCK
     if (warning := missing_pinned_block(profile)) is not None:
-        logger.warning("%s. %s", *warning)
+        warn(logger, "FL-WARN-UNVERIFIED-READS", "%s. %s", *warning)
     roots = PinnedRoots(pinned.read_bytes(), query) if pinned.exists() else ChannelRoots(profile, settings.channel)
     network, caller = gateway.network(settings.channel), Caller.from_creator(profile.identity.serialize())
 

@@ -24,6 +24,7 @@ from fabric_fl.learning.nested_arrays.convert import keyed_children
 from fabric_fl.learning.own_code.job import Job
 from fabric_fl.learning.own_code.signatures import Fit
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
@@ -89,7 +90,12 @@ class Rounds:
             run.parent = getcurrent()
             with suppress(_LoopLeftError):
                 run.throw(_LoopLeftError)
-            logger.warning("You have left the loop of %s, so this round is not sent. A new loop repeats it", self._task)
+            warn(
+                logger,
+                "FL-NOTE-INTERRUPTED",
+                "You have left the loop of %s, so this round is not sent. A new loop repeats it",
+                self._task,
+            )
 
     def _fit(self, given: Any, job: Job) -> Any:
         """Pause the job until the loop's body has trained the user's model, and return that model."""

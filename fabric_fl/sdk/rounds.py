@@ -14,6 +14,7 @@ from fabric_fl.blobs.errors import BlobMissingError, BlobUnavailableError
 from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -147,7 +148,9 @@ def _call_on_round(on_round: OnRound, round_: CommittedRound) -> None:
     try:
         on_round(round_)
     except BlobMissingError as error:  # Old models are deleted, so raising would make every retry fail.
-        logger.warning("`on_round` is left out from model %d, because %s", round_.number, error.message)
+        warn(
+            logger, "FL-WARN-ON-ROUND", "`on_round` is left out from model %d, because %s", round_.number, error.message
+        )
     except Exception as error:
         error.add_note(f"This happened in `on_round`, for model {round_.number}. The same call continues the task.")
         raise

@@ -10,6 +10,7 @@ from typing import Any
 from fabric_fl._waivers import TASK_CONFIG, Accept, waived
 from fabric_fl.learning import DataError
 from fabric_fl.learning.errors import OptionError
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
@@ -85,4 +86,4 @@ def require_same_columns(data: Mapping[str, Any]) -> None:
                 )
             if differing:
                 text = "Columns are matched by position, so %r of %s is taken as %r of %s."
-                logger.warning(text, differing[0][0], name, differing[0][1], first)
+                warn(logger, "FL-WARN-COLUMN-NAMES", text, differing[0][0], name, differing[0][1], first)

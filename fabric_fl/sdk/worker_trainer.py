@@ -13,6 +13,7 @@ from typing import Any, cast
 from fabric_fl.learning.import_allowlist import allowed_factories, allowing
 from fabric_fl.learning.keras.autotuning import turn_off_autotuning
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
+from fabric_fl.notices import warn
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_settings import Settings
 from fabric_fl.sdk.workers import Remote, Worker
@@ -99,7 +100,9 @@ class _WorkerTrainer:
             self._copy = self._worker.place(_Copy(self._trainer))
         except PicklingError as error:
             self._is_movable = False
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-NOT-COPIED",
                 "%s trains in this process, because its data, model or functions cannot be copied to another: %s. "
                 "Pass arrays or a file, and a function that builds the model",
                 self._organisation,

@@ -15,6 +15,7 @@ from fabric_fl.learning.local_training import AsInTask, train_local_model
 from fabric_fl.learning.own_code.fit_trainer import FitTrainer
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
+from fabric_fl.notices import warn
 from fabric_fl.reporting.history import stored_models
 from fabric_fl.tabular.benefit.comparison import Comparison, compare_predictions
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
@@ -53,7 +54,7 @@ def compare(member: OrganisationContext, task: str, chosen: int) -> tuple[Compar
         make_folder(member.private / task)
         comparison.keep(member.private)
     except (JournalError, OSError) as error:
-        logger.warning("the comparison cannot be saved: %s", error)
+        warn(logger, "FL-WARN-PRIVATE-FOLDER", "the comparison cannot be saved: %s", error)
     return comparison, predictions
 
 
@@ -69,7 +70,12 @@ def compare_own_code(member: OrganisationContext, task: str, chosen: int) -> Met
     common = trainer.metrics_without_groups(training, model.weights, GROUPS)
     start, like = member.model(task, 0).weights, _as_in(member, model.task)
     if training.privacy is not None:
-        logger.warning("your `fit` adds the noise of %s to the local model, too, which favours the common model", task)
+        warn(
+            logger,
+            "FL-WARN-COMPARISON",
+            "your `fit` adds the noise of %s to the local model, too, which favours the common model",
+            task,
+        )
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder, trainer.alone(Path(folder), start) as alone:
         alone.check(training, start)
         local = train_local_model(alone, training, task, member.msp_id, start, chosen, like)

@@ -14,6 +14,7 @@ from pathlib import Path
 from fabric_fl.data import SchemaError
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
+from fabric_fl.notices import warn
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
@@ -35,7 +36,7 @@ class FirstSchemas:
             try:
                 yield DataSpec.from_text(text).schema
             except SchemaError as error:  # A later version may have written it.
-                logger.warning("%s: %s", self._file, error.message)
+                warn(logger, "FL-WARN-PRIVATE-FOLDER", "%s: %s", self._file, error.message)
 
     def add(self, schema: Schema) -> None:
         """Save the schema with which a table was first split. If that fails, only a warning is logged."""
@@ -44,7 +45,13 @@ class FirstSchemas:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
             write_atomically(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)
         except OSError as error:
-            logger.warning("a task with other columns may hold out other records: %s: %s", self._file, error.strerror)
+            warn(
+                logger,
+                "FL-WARN-PRIVATE-FOLDER",
+                "a task with other columns may hold out other records: %s: %s",
+                self._file,
+                error.strerror,
+            )
 
     def _load_schema_texts(self) -> list[str]:
         try:
@@ -52,5 +59,11 @@ class FirstSchemas:
         except FileNotFoundError:
             return []
         except (OSError, ValueError) as error:
-            logger.warning("%s cannot be read, so that other records may be held out: %s", self._file, error)
+            warn(
+                logger,
+                "FL-WARN-PRIVATE-FOLDER",
+                "%s cannot be read, so that other records may be held out: %s",
+                self._file,
+                error,
+            )
             return []

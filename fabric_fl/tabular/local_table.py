@@ -25,6 +25,7 @@ from fabric_fl.learning.datasets.holdout import HoldoutFraction, HoldoutMemory
 from fabric_fl.learning.datasets.lazy_array import LazyRows
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
+from fabric_fl.notices import warn
 from fabric_fl.tabular.holdout_registry import FirstSchemas
 from fabric_fl.tabular.scaling_notices import scaling_notices
 
@@ -115,7 +116,7 @@ class OwnTable:
         if self._checked_scaling != data:
             self._checked_scaling = data
             for notice in scaling_notices(terms, trained):
-                logger.warning("%s", notice)
+                warn(logger, "FL-WARN-UNSCALED", notice)
         return _encode_examples(terms, trained), None if kept is None or not len(kept) else _encode_examples(
             terms, kept
         )
@@ -235,7 +236,7 @@ class OwnTable:
             self._whole, self._parts = read_table(self._data, schema, self.reading), None
             self._schema = schema
             for doubt in self._whole.doubts:
-                logger.warning("%s", doubt)
+                warn(logger, "FL-WARN-TABLE", doubt)
         if not held_out:
             return self._whole, None
         if self._parts is None:
@@ -245,7 +246,7 @@ class OwnTable:
             else:
                 other = None if self._holdout is None else read_table(self._holdout, schema, self.reading)
                 for doubt in () if other is None or self._holdout is self._data else other.doubts:
-                    logger.warning("the holdout: %s", doubt)
+                    warn(logger, "FL-WARN-TABLE", "the holdout: %s", doubt)
                 self._parts = self._without_held_out(self._whole, other), other
         return self._parts
 
@@ -286,7 +287,9 @@ class OwnTable:
         both = np.isin(whole.groups, other.groups[other.groups != missing_in(other.groups)])
         if not both.any():
             return whole
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-EXCLUDED-RECORDS",
             "%s: %d records are not trained on, because the holdout has others with the same value",
             group.name,
             both.sum(),

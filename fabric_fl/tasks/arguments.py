@@ -25,6 +25,7 @@ from fabric_fl.learning.metrics import is_known
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.tff.unwrap import Unwrapped, require_no_process, unwrapped
+from fabric_fl.notices import Notice, coded
 from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, LEDGER_NAMES, PARTS, RECOMMENDED_SCORING
 from fabric_fl.tasks.taskfile import OPTIONAL_FEATURES, TaskDraft, TaskFileError, read_task
 from fabric_fl.tasks.warm_start import Fetch
@@ -67,7 +68,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     if "budget" in fields and not isinstance(fields["budget"], int | np.integer):
         raise _argument_error(f"budget is {fields['budget']!r}, not a whole number of tokens")
     _move_keras_arguments(fields)
-    described, notes, compare = None, list[str](), None
+    described, notes, compare = None, list[Notice](), None
     optimizer = fields.get("client_optimizer")
     if callable(optimizer):
         optimizer = fields["client_optimizer"] = optimizer()
@@ -85,7 +86,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
             original = Unwrapped(original.model, *library.compiled(original.model))
         loss = fields.get("loss", original.loss)
         described = _describe_model(library, original, fields)
-        notes = _collect_metric_names(original, described, fields)
+        notes += coded("FL-WARN-METRIC", *_collect_metric_names(original, described, fields))
         if getattr(original.model, "optimizer", None) is not None and "client_optimizer" not in fields:
             training = fields.get("training", {})
             if "optimizer" not in training:
@@ -96,7 +97,8 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     _convert_optimizers(fields)
     has_own_code = described is not None and kind_of(described.kind).own_code
     if has_own_code and any(arguments.get(name) is not None for name in ("optimizer", "learning_rate")):
-        notes.append("`optimizer` and `learning_rate` reach your `fit` in `job`. A compiled Keras model keeps its own.")
+        text = "`optimizer` and `learning_rate` reach your `fit` in `job`. A compiled Keras model keeps its own."
+        notes.append(Notice("FL-WARN-NO-EFFECT", text))
     if "config" in fields:  # Unlike other decimals, its numbers keep all their digits.
         from fabric_fl.learning.task_config import config_text
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
+from contextlib import suppress
 
 from fabric_fl._command_text import command_line
 from fabric_fl._waivers import REVEALED_UPDATE, SITE_COLUMN, Accept, waived
@@ -11,6 +12,7 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
+from fabric_fl.notices import Channel, Notice, Notify, coded, unfiltered
 from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.first_model import first_model_warning
 from fabric_fl.tasks.masking_check import require_no_exposed_update
@@ -22,13 +24,13 @@ from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Task
 
 __all__ = ["create_task", "entries_covering", "require_funds"]
+from fabric_fl.tasks.resolve import task_of
+from fl_chaincode.errors import FLError
 
-_log = logging.getLogger(__name__)
+_TO_LOG = Channel.to_log(logging.getLogger(__name__))
 
 
-def create_task(
-    ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft, notify: Callable[[str], None] = _log.warning
-) -> Task:
+def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft, notify: Notify = _TO_LOG) -> Task:
     """Publish the initial model in the organisation's own store, then create the task; repeating it changes nothing.
 
     Args:
@@ -47,30 +49,32 @@ def create_task(
     if draft.request is not None and "data" in draft.spec:
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
-    if warning := first_model_warning(ledger, draft.spec, draft.initial):
-        notify(warning)
+    with suppress(FLError):  # The contract says what is wrong with such a task.
+        unfiltered(task_notices(task_of(draft.spec, None)))  # A warning that is an error must prevent the task.
+    for notice in unfiltered(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial))):
+        notify(notice)
     # The model is stored first, so that it is available as soon as the task can be read.
     initial = store.put(draft.initial)
     budget = draft.spec["budget"]
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
     if not store.has(initial.digest):  # It was also a model of an ended task, which has just been freed.
         store.put(draft.initial)
-    notices = (*task_notices(created), *_revoked_data_notices(ledger, created.id))
+    notices = unfiltered((*task_notices(created), *_revoked_data_notices(ledger, created.id)))
     names = {member.msp_id: member.name for member in ledger.participants()} if notices else {}
     for notice in notices:
-        notify(named(notice, names))
+        notify(Notice(notice.code, named(notice, names)))
     return created
 
 
-def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[str]:
+def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[Notice]:
     remedy = f" All its models will carry this warning. To end it: `{command_line('task', 'cancel', task)}`."
     for data in revoked_data(ledger, task, 0):
-        yield f"{task} starts from an earlier model. " + data.sentence + remedy
+        yield Notice("FL-WARN-REVOKED-DATA", f"{task} starts from an earlier model. " + data.sentence + remedy)
 
 
 def checked_draft(
     ledger: FLLedger, msp_id: str, draft: TaskDraft, *, accept: Accept = False
-) -> tuple[TaskDraft, list[str]]:
+) -> tuple[TaskDraft, list[Notice]]:
     """Check that a drafted task can be created; return the completed draft and a list of warnings for its creator.
 
     In the returned draft, organisations' names are replaced by MSP IDs. Call this before any organisation works for the
@@ -92,7 +96,7 @@ def checked_draft(
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     if SITE_COLUMN not in waived(accept):
         require_no_site_column(ledger, draft.spec)
-    return draft, notes
+    return draft, unfiltered(coded("FL-WARN-REVEALED-UPDATE", *notes))
 
 
 def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:

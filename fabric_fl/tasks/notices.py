@@ -14,6 +14,7 @@ from typing import Any
 from fabric_fl._text import in_words
 from fabric_fl.aggregation.sizes import round_bytes, update_bytes
 from fabric_fl.ledger.group_plans import absences_survived, fewest_updates
+from fabric_fl.notices import Notice, coded
 from fabric_fl.reporting.contributions import creation_notices
 from fabric_fl.reporting.masking_notice import unrounded_metric_warning
 from fabric_fl.reporting.validators import MANY, format_bytes, traffic_warning
@@ -34,19 +35,19 @@ _OTHER_MEMORY = 200 * 10**6
 """The bytes that either job needs for caches and libraries, whatever the model's size."""
 
 
-def task_notices(task: Task, *, in_form: bool = False) -> tuple[str, ...]:
+def task_notices(task: Task, *, in_form: bool = False) -> tuple[Notice, ...]:
     """Return warnings for a task's creator about its scoring, payments, privacy, network traffic and size.
 
     The task need not be on the ledger yet.
     """
-    notices = (
+    return (
         *creation_notices(task, in_form=in_form),
-        absence_notice(task, in_form=in_form),
-        unrounded_metric_warning(task),
-        traffic_warning(task, in_form=in_form),
-        large_model_notice(task, in_form=in_form),
+        *coded("FL-WARN-MISSING-MEMBER", absence_notice(task, in_form=in_form)),
+        *coded("FL-WARN-EXACT-FIGURES", unrounded_metric_warning(task)),
+        *coded("FL-WARN-TRAFFIC", traffic_warning(task, in_form=in_form)),
+        *coded("FL-WARN-LARGE-MODEL", large_model_notice(task)),
+        *coded("FL-WARN-TRAFFIC", quickest_settings(task, in_form=in_form)),
     )
-    return tuple(filter(None, notices))
 
 
 def absence_notice(task: Task, *, in_form: bool = False) -> str:
@@ -76,8 +77,8 @@ def absence_notice(task: Task, *, in_form: bool = False) -> str:
     )
 
 
-def large_model_notice(task: Task, *, in_form: bool = False) -> str:
-    """Return the memory, traffic and disk that a round needs, and the quickest settings; "" for a small model."""
+def large_model_notice(task: Task) -> str:
+    """Return the memory, traffic and disk that a round needs; "" for a small model."""
     size = task.model.size
     if size < _LARGE_MODEL_BYTES:
         return ""
@@ -86,21 +87,22 @@ def large_model_notice(task: Task, *, in_form: bool = False) -> str:
     served, fetched = _updates_moved(task)
     trainer, scorer = (format_bytes(times * size + _OTHER_MEMORY) for times in (_TRAINER_MEMORY, _SCORER_MEMORY))
     scoring = "" if task.scoring.rule == "none" else f", or {'more' if task.masking else scorer} if it also scores"
-    notice = (
+    return (
         f"The model of {task.id} has {format_bytes(size)} as float32. In addition to its model, its training and two "
         f"copies of its largest array, a trainer needs up to {trainer} of memory{scoring}. "
         f"In each round, up to {format_bytes(served * update)} are fetched from a trainer's store, and a "
         f"validator downloads up to {format_bytes(fetched * update)} and stores {format_bytes(stored)}, which makes "
         f"{format_bytes(kept * stored)} within the horizon (`horizon_rounds` is {task.horizon_rounds})."
     )
-    return notice if task.adds_up else notice + _quickest_settings(task, in_form=in_form)
 
 
-def _quickest_settings(task: Task, *, in_form: bool) -> str:
-    """Return sentences that name the settings with which a round's transfers take least time; "" if it has them.
+def quickest_settings(task: Task, *, in_form: bool = False) -> str:
+    """Return the settings with which a large model's transfers take least time, in sentences; "" if the task has them.
 
     They may add validators, but never remove one, because that would change whom the members trust.
     """
+    if task.model.size < _LARGE_MODEL_BYTES or task.adds_up:
+        return ""
     widths = [task.bits]
     if task.bits is None and can_narrow(task.model.kind):
         widths.append(narrow_bits(is_masked=task.masking is not None))
@@ -125,7 +127,7 @@ def _quickest_settings(task: Task, *, in_form: bool) -> str:
         )
     if task.k > MANY and task.masking is None:
         advice += " A validator downloads every update, so fewer trainers in each round (`k`) make a round shorter."
-    return advice
+    return advice.strip()
 
 
 def _busiest_line(task: Task) -> int:
@@ -151,7 +153,7 @@ def _updates_moved(task: Task) -> tuple[int, int]:
     return served, task.k - int(task.k == len(task.trainers) and set(task.validators) <= set(task.trainers))
 
 
-def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[str]:
+def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[Notice]:
     """Yield a warning if a new task does not use secure aggregation, which means that validators can read each update.
 
     This takes the task's fields as a mapping, because the warning must appear before the task is on the ledger. With
@@ -163,6 +165,9 @@ def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Itera
         if APP_DIGEST in json.loads(spec.get("config", "{}")):
             remedy = "add `--masked`, or `masked=True` in Python"
         yield (
-            f"{spec['id']} is not masked: its validators can read each organisation's update. "
-            f"To hide the updates, {remedy}."
+            Notice(
+                "FL-WARN-NOT-MASKED",
+                f"{spec['id']} is not masked: its validators can read each organisation's update. "
+                f"To hide the updates, {remedy}.",
+            )
         )

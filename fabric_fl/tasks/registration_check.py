@@ -8,6 +8,7 @@ from typing import Any
 from fabric_fl._command_text import command_line
 from fabric_fl._text import in_words, listed
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.notices import Notice
 from fabric_fl.tasks.resolve import member_ids
 from fl_chaincode.records import Participant
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
@@ -36,10 +37,13 @@ def require_enough_registered(ledger: FLLedger, spec: Mapping[str, Any]) -> None
         )
 
 
-def unregistered_notices(ledger: FLLedger, task: str) -> list[str]:
+def unregistered_notices(ledger: FLLedger, task: str) -> list[Notice]:
     """Return a notice for the creator of a task for all registered organisations, if members have not registered."""
     absent = _unregistered(ledger, ledger.participants())
-    return [f"{_not_registered(absent)}, and so cannot take part in {task}. {how_to_register()}"] if absent else []
+    if not absent:
+        return []
+    text = f"{_not_registered(absent)}, and so cannot take part in {task}. {how_to_register()}"
+    return [Notice("FL-WARN-NOT-REGISTERED", text)]
 
 
 def _unregistered(ledger: FLLedger, participants: Iterable[Participant]) -> list[str]:

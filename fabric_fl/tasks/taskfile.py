@@ -40,6 +40,7 @@ from fabric_fl.learning.registry import (
 )
 from fabric_fl.learning.task_config import MAX_STEPS, config_of, config_text, steps_in, with_steps
 from fabric_fl.models import CommittedModel
+from fabric_fl.notices import Notice, coded
 from fabric_fl.plugins import KindOptionError
 from fabric_fl.tasks.dp_calibration import read_privacy
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
@@ -107,7 +108,7 @@ class TaskDraft:
 
     spec: dict[str, Any]
     initial: bytes = field(repr=False)
-    notes: tuple[str, ...] = ()
+    notes: tuple[Notice, ...] = ()
     request: ModelRequest | None = field(default=None, repr=False, compare=False)
     defaults: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
     uninherited: Callable[[], TaskDraft] | None = field(default=None, repr=False, compare=False)
@@ -244,7 +245,7 @@ def _active_fields(fields: Mapping[str, Field], root: Field, *, has_model: bool)
     return fields, turned_off
 
 
-def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[dict[str, Any], tuple[str, ...]]:
+def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[dict[str, Any], tuple[Notice, ...]]:
     """Return the settings as the ledger writes them, and warnings.
 
     The ledger expresses `sending: in two steps` and `benefit: true` (there `worth`) by omitting the field. These names
@@ -275,7 +276,7 @@ def _ledger_values(fields: Mapping[str, Field], turned_off: list[str]) -> tuple[
         given["patience_s"] = NO_DEADLINE
     elif given.get("patience_s") == NO_DEADLINE:
         remark = f"{NO_DEADLINE} stands for no deadline: write `none`, or {NO_DEADLINE - 1} for five minutes"
-        notes += (fields["patience_s"].remark(remark),)
+        notes += coded("FL-WARN-AMBIGUOUS-VALUE", fields["patience_s"].remark(remark))
     if "start" in fields:
         given["start"] = _START[fields["start"].string("|".join(_START), " or ".join(_START))]
     if "sending" in fields and fields["sending"].string("sealed|in two steps", "sealed or in two steps") != "sealed":
@@ -295,12 +296,15 @@ def _convert_exponents_to_integers(given: dict[str, Any], fields: Mapping[str, F
             given[name] = setting.integer(0, MAX_INTEGER)
 
 
-def _boolean_warnings(config: Field) -> Iterator[str]:
+def _boolean_warnings(config: Field) -> Iterator[Notice]:
     """Yield a warning for each word such as `NO` or `on`, which YAML takes for a boolean."""
     for _, setting in config.named(r".+", "a name"):
         if (word := setting.boolean_word).lower() not in ("", "true", "false"):
             meant = json.dumps(setting.boolean())
-            yield setting.remark(f'{word} is read as {meant}: write {meant}, or "{word}" if you mean the text')
+            yield Notice(
+                "FL-WARN-AMBIGUOUS-VALUE",
+                setting.remark(f'{word} is read as {meant}: write {meant}, or "{word}" if you mean the text'),
+            )
 
 
 def _read_config(given: Field) -> str:
@@ -357,18 +361,18 @@ def _build_draft(
         model, initial, request, follows = _read_model(model_field, path, terms, trainers, private="privacy" in fields)
     else:
         (model, initial), request, follows = described.encoded(), None, described.task
-    notes += _review_model(fields, model_field, model, terms)
+    notes += coded("FL-WARN-ANALYSIS-PLAN", *_review_model(fields, model_field, model, terms))
     spec = _complete_settings(fields, given, scoring, model, follows, terms, trainers, is_built=request is not None)
-    notes += _add_privacy(spec, fields, described, terms, earlier)
+    notes += coded("FL-WARN-EXACT-FIGURES", *_add_privacy(spec, fields, described, terms, earlier))
     _add_steps(spec, fields, root, earlier)
     notes += _check_training(spec, fields, root, initial)
     choice, usual_lengths = _read_guard(fields, spec, continued)
     spec = with_guard(spec, initial, choice, usual_lengths)
-    notes += _older_jobs_warning(spec, fields.get("training", root))
+    notes += coded("FL-WARN-OLD-JOBS", *_older_jobs_warning(spec, fields.get("training", root)))
     defaults = frozenset({*spec, "guard"} - fields.keys() - taken - {"model", "config"})
     if isinstance(spec.get("stop"), dict) and not ("stop" in fields and "direction" in fields["stop"].plain()):
         defaults |= {STOP_DIRECTION}
-        notes += tuple(map(fields.get("stop", root).remark, direction_warnings(spec["stop"])))
+        notes += coded("FL-WARN-DIRECTION", *map(fields.get("stop", root).remark, direction_warnings(spec["stop"])))
     return TaskDraft(spec, initial, notes, request, defaults, uninherited, choice)
 
 
@@ -484,13 +488,15 @@ def _older_jobs_warning(spec: Mapping[str, Any], place: Field) -> tuple[str, ...
     return (place.remark("a job of fabric-fl 0.4.0 or earlier ignores `steps`, and trains epochs: upgrade all jobs"),)
 
 
-def _check_training(spec: dict[str, Any], fields: Mapping[str, Field], root: Field, initial: bytes) -> tuple[str, ...]:
+def _check_training(
+    spec: dict[str, Any], fields: Mapping[str, Field], root: Field, initial: bytes
+) -> tuple[Notice, ...]:
     """Check the settings for training and measuring against the model, complete them, and return warnings."""
     model = spec["model"]
     with _errors_at(fields.get("training", root)):
         require_training(spec)
     spec["server"], warnings = with_statistics(spec, initial)
-    notes = tuple(map(fields.get("server", root).remark, warnings))
+    notes = coded("FL-WARN-RUNNING-STATISTICS", *map(fields.get("server", root).remark, warnings))
     if "own" in fields:
         spec["own"] = [pattern.string(r"\S{1,200}", "a pattern such as head.*") for pattern in fields["own"].sequence()]
     if "own" in spec:
@@ -498,7 +504,8 @@ def _check_training(spec: dict[str, Any], fields: Mapping[str, Field], root: Fie
             require_own_layers(spec, initial)
     if "stop" in fields and kind_of(model["kind"]).metrics:
         with _errors_at(fields["stop"]):
-            notes = (*notes, *map(fields["stop"].remark, require_measured(model["loss"], str(spec["stop"]["metric"]))))
+            unmeasured = require_measured(model["loss"], str(spec["stop"]["metric"]))
+        notes += coded("FL-WARN-STOP-METRIC", *map(fields["stop"].remark, unmeasured))
     if "metrics" in fields and kind_of(model["kind"]).metrics:
         names = [name.string(r".+", "the name of a metric") for name in fields["metrics"].sequence()]
         with _errors_at(fields["metrics"]):
@@ -537,7 +544,7 @@ def _convert_to_decimal_text(part: Any, given: Field | None, decimals: Collectio
             part[name] = str(part[name])
 
 
-def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
+def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[Notice]:
     """Convert a stop rule's `target` and `min_delta` to whole millionths, in place.
 
     An integer already counts as millionths. Yield a warning for each one but 0.
@@ -551,9 +558,12 @@ def _convert_stop_rule_to_millionths(part: Any, given: Field) -> Iterator[str]:
             value = part[name]
             if value:
                 per_cent = f"for {value} % write {value / 100:g}, " if 1 <= value <= 100 else ""
-                yield inner.remark(
-                    f"{value} means {value} millionths, which is {value / 10**6:f}; "
-                    f"{per_cent}for the number {value} write {value}.0"
+                yield Notice(
+                    "FL-WARN-AMBIGUOUS-VALUE",
+                    inner.remark(
+                        f"{value} means {value} millionths, which is {value / 10**6:f}; "
+                        f"{per_cent}for the number {value} write {value}.0"
+                    ),
                 )
             continue
         millionths = inner.number() * 10**6

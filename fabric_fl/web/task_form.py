@@ -239,7 +239,7 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
         arguments = [canonical.encode(dict(with_newest_versions(spec, record))).decode()]
         arguments += [canonical.encode({"inputs": list(inputs)}).decode()] if inputs else []
         task = Task.decode(MirrorContract(snapshot, caller).evaluate("tasks:Create", *arguments))
-        _, notes = checked_draft(ledger, caller.msp_id, TaskDraft(dict(spec), b""))
+        _, checks = checked_draft(ledger, caller.msp_id, TaskDraft(dict(spec), b""))
         if existing is None:
             optimizer, noise = str(spec["training"]["optimizer"]), spec.get("privacy") is not None
             require_optimizer(spec["model"]["kind"], optimizer, noise=noise)
@@ -247,7 +247,12 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
         return Verdict(False, False, error.code, error.message, error.remedy)
     except (FLError, TypeError, ValueError) as error:
         return Verdict(False, False, "FL-JSON-INVALID", str(error), "Write text, whole numbers, lists and objects.")
-    notes += (*task_notices(task, in_form=True), *unmasked_notices(spec, in_form=True), privacy_sentences(ledger, task))
+    notes = (
+        *checks,
+        *task_notices(task, in_form=True),
+        *unmasked_notices(spec, in_form=True),
+        privacy_sentences(ledger, task),
+    )
     return Verdict(True, existing is not None, notices=tuple(filter(None, notes)))
 
 

@@ -9,6 +9,7 @@ from fabric_fl.analyses.questions.curves_task import curves_task
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.workflow import JoinDeadline, run
+from fabric_fl.notices import Notice
 from fl_chaincode.records import Task
 
 
@@ -27,4 +28,9 @@ def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOpt
                 replace(choices, stop=JoinDeadline(member.ledger, curves, choices.stop), progress=None),
             )
     except FabricFLError as error:  # The main result is not affected.
-        member.notify(f"Your organisation does not take part in the survival curves of {task.id}: {error.message}")
+        member.notify(
+            Notice(
+                "FL-WARN-NO-CURVES",
+                f"Your organisation does not take part in the survival curves of {task.id}: {error.message}",
+            )
+        )

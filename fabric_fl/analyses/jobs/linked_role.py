@@ -35,6 +35,7 @@ from fabric_fl.learning import DataError
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, joined
 from fabric_fl.ledger.status import Exchanged, TaskStatus
+from fabric_fl.notices import Notice
 from fl_chaincode.records import ABORT, CANCELLED, OPEN, Round
 from fl_chaincode.training.mpc_messages import party_order
 from hlf.osutil.polling import retry_on
@@ -325,7 +326,7 @@ class LinkedRole:
         return None
 
     def _notify(self, text: str) -> None:
-        self._part.notify(with_names(text, self._part.ledger))
+        self._part.notify(Notice("FL-WARN-LINKED-FAILURE", with_names(text, self._part.ledger)))
 
 
 def forget_messages(part: JobContext, rounds: int) -> None:

@@ -31,6 +31,7 @@ from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.no_data import NoData as NoData  # noqa: PLC0414 -- Released versions had it here.
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
+from fabric_fl.notices import warn
 from fabric_fl.tabular.local_table import OwnTable
 from hlf.osutil.atomic_write import write_atomically
 
@@ -70,7 +71,13 @@ class LinkedTrainer:
         part = design.crossing.part(owner)
         if part is None:
             if self.table is not None:
-                logger.warning("%s provides no columns for %s, so the table is not read", owner, task.id)
+                warn(
+                    logger,
+                    "FL-WARN-UNUSED-DATA",
+                    "%s provides no columns for %s, so the table is not read",
+                    owner,
+                    task.id,
+                )
             return None
         if self.table is None:
             columns = ", ".join(name for name, known in design.crossing.owners.items() if known == owner)
@@ -99,7 +106,7 @@ class LinkedTrainer:
         without = len(whole) - count_linkable(holder_input.keys)
         if without:
             text = "%d of %d records are excluded: they have no key, or share it with another record"
-            logger.warning(text, without, len(whole))
+            warn(logger, "FL-WARN-EXCLUDED-RECORDS", text, without, len(whole))
         self._require_same(task, holder_input)
         return holder_input
 
@@ -141,7 +148,7 @@ class LinkedTrainer:
             choice = studies.choose(study, read, least)
             studies.begin(study, task.id, read.take(choice.taken), least, compare=False)
         for notice in filter(None, (choice.why, *studies.subgroup_warnings(study, read.take(choice.taken)))):
-            logger.warning("%s", notice)
+            warn(logger, "FL-WARN-EARLIER-TASKS", notice)
         return records.take(choice.taken)
 
     def _require_same(self, task: TrainingTask, holder_input: HolderInput) -> None:

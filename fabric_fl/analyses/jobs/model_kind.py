@@ -24,6 +24,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
 from fabric_fl.learning.registry import STUDIES
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import warn
 from fabric_fl.tasks.taskgroup import has_rounded_counts
 from fl_chaincode.records import Task
 from hlf.osutil.strictyaml import Field
@@ -162,7 +163,9 @@ def save_xgboost(
         except BlobUnavailableError as error:
             cause = f"{error.message}. Export again when a store has it, or grow the trees in a new task"
     if cause:
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-MODEL-FILE",
             "XGBoost will predict correctly with these trees, but its SHAP values, gains and covers will be wrong. "
             "For a task of 0.5.0 or earlier, they need the models of all rounds, and %s.",
             cause,

@@ -22,6 +22,7 @@ from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.privacy.keys import secret_bytes
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
+from fabric_fl.notices import warn
 from fabric_fl.tabular.local_table import OwnTable
 
 logger = logging.getLogger(__name__)
@@ -150,7 +151,7 @@ class SumsTrainer:
             part.patients.remember(self._private)
         for sentence in part.notices:
             if sentence not in self._logged_notices:
-                logger.warning("%s", sentence)
+                warn(logger, "FL-WARN-EARLIER-TASKS", sentence)
         self._logged_notices.update(part.notices)
         self._read = (task, part)
         return part

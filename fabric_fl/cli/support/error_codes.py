@@ -9,7 +9,8 @@ extras that are not installed are known too. These forms are understood:
     {"code": "FL-…", "remedy": remedy}
     NAME = "FL-…"                                 its docstring is the meaning; a second paragraph is the remedy
 
-If a function only passes its arguments on to an error, the messages are read from its calls in the same file.
+If a function only passes its arguments on to an error, the messages are read from its calls in the same file. Warnings
+have a table, in notice_codes.py.
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from itertools import pairwise
 from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.notice_codes import MEANINGS, NOTE_PREFIX
 
 GAP = "…"
 """Replaces the parts of a message that are only known when it is raised."""
@@ -204,6 +206,8 @@ class _Reader:
         ):
             self._collect_from_module(module)
         for found in self._found.values():
+            if found.code in MEANINGS:
+                _explain_warning(found)
             if not found.remedies and not (found.cases and all(case.remedy for case in found.cases)):
                 for name in found.exceptions:
                     _append_if_new(found.remedies, self._inherited_attribute(name, "remedy"))
@@ -282,6 +286,14 @@ class _Reader:
             _append_if_new(found.remedies, remedy)
         elif Case(message, remedy) not in found.cases:
             found.cases.append(Case(message, remedy))
+
+
+def _explain_warning(found: Explanation) -> None:
+    """Replace what was read from a warning's calls, whose arguments are no messages and remedies."""
+    found.meanings = [MEANINGS[found.code]]
+    found.cases = []
+    as_error = "" if found.code.startswith(NOTE_PREFIX) else ' With "error", it stops the call instead.'
+    found.remedies = [f'If you expect it, silence it with `fl.filter_warnings("ignore", "{found.code}")`.{as_error}']
 
 
 def _assignments(node: ast.AST) -> Iterable[tuple[str, ast.expr]]:

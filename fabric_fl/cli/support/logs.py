@@ -6,7 +6,7 @@ import json
 import logging
 from typing import Any
 
-_FIELDS = ("task", "round", "function", "organisation", "transaction")
+_FIELDS = ("code", "task", "round", "function", "organisation", "transaction")
 """Optional attributes of a log record that the JSON output includes."""
 
 

@@ -17,6 +17,7 @@ from fabric_fl.devices.registry import FILE, Register
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.retry import StoreOutage
 from fabric_fl.models import CommittedModels
+from fabric_fl.notices import Channel
 from fabric_fl.tabular.benefit.comparison import Comparison
 from fabric_fl.tasks.taskgroup import Question
 from fabric_fl.web.backend import Devices, Members, RecomputedRound
@@ -136,7 +137,7 @@ class ConnectedOrganisation:
 
     def _create_when_counted(self, draft: TaskDraft) -> None:
         """Poll until all initial counts are in, then create the task. Retry on outages, and record other errors."""
-        name, outage = draft.spec["id"], StoreOutage(_PATIENCE_S, logger.warning)
+        name, outage = draft.spec["id"], StoreOutage(_PATIENCE_S, Channel.to_log(logger))
         while True:
             time.sleep(_POLL_S)
             try:

@@ -18,6 +18,7 @@ from fabric_fl.learning import DataError
 from fabric_fl.learning.trainer_checks import evaluate_and_validate
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import all_of, called, in_words
+from fabric_fl.notices import Notice, warn
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import Round
 
@@ -95,7 +96,7 @@ class DivergenceCheck:
     def _notify(self, number: int, predicate: str) -> None:
         context = self._context
         notice = f"{name_of(context.task)}, round {number}: " + called(context.msp_id) + predicate
-        context.notify(with_names(notice, context.ledger))
+        context.notify(Notice("FL-WARN-MODEL-REJECTED", with_names(notice, context.ledger)))
 
     def _holdout_loss(self, round_: Round, file: BlobFile) -> float:
         if file.digest in self._losses:
@@ -114,4 +115,11 @@ class DivergenceCheck:
         try:
             self._context.ledger.cancel_task(self._context.task.id)
         except LedgerRefused as refusal:  # for example, the creator's certificate lacks the coordinator role
-            logger.warning("%s cannot ask for the end of %s: %s", self._context.msp_id, self._context.task.id, refusal)
+            warn(
+                logger,
+                "FL-WARN-MODEL-REJECTED",
+                "%s cannot ask for the end of %s: %s",
+                self._context.msp_id,
+                self._context.task.id,
+                refusal,
+            )

@@ -1,15 +1,14 @@
-"""Apply the newest guard to a plain task that has none or an older one, so that a validator can report its findings."""
+"""Apply the newest guard to a plain task that has none, so that a validator can report its findings."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
 from fabric_fl.aggregation import AggregationResult, RoundInputs
-from fabric_fl.aggregation.guard import Length, judge
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.task_config import steps_in
-from fl_chaincode.records import Lengths, Round, Task
+from fl_chaincode.records import Lengths, Round
 from fl_chaincode.specification import GUARD_RULE, GuardSpec
 
 
@@ -36,24 +35,11 @@ class LengthCheck:
         guard = GuardSpec(GUARD_RULE, first=(0, 0), statistics=tuple(statistics), steps=steps_in(context.task.config))
         return replace(inputs, guard=guard, lengths=before, is_advisory=True)
 
-    def note(self, round_: Round, inputs: RoundInputs, result: AggregationResult) -> None:
+    def note(self, round_: Round, result: AggregationResult) -> None:
         """Remember a round's lengths, and add what the newest guard finds to the problems that this job reports."""
         member, task = self._context.organisation, self._context.task
-        if senders := spared(task, inputs, result):
-            member.problems.of(member.ledger, task).note_spared(round_.number, senders)
         if not self._is_advisory or result.lengths is None:
             return
         self._found = {j: self._found[j] for j in sorted(self._found)[-2:]} | {round_.j: result.lengths}
         if result.lengths.overlong:
             member.problems.of(member.ledger, task).note_overlong(round_.number, result.lengths.overlong)
-
-
-def spared(task: Task, inputs: RoundInputs, result: AggregationResult) -> list[str]:
-    """Return the senders whose updates the task's older guard has left out, and the newest would have kept."""
-    if task.guard is None or task.guard.v == GUARD_RULE or not result.compared:
-        return []
-    newest = replace(task.guard, v=GUARD_RULE, steps=steps_in(task.config))
-    examples = {update.participant: update.num_examples for update in inputs.updates}
-    lengths = {sender: Length(*pair) for sender, pair in result.compared.items()}
-    suspects = judge(lengths, examples, newest, inputs.lengths, inputs.f).suspects
-    return [sender for sender in lengths if sender in result.refused and sender not in suspects]

@@ -17,6 +17,7 @@ from pathlib import Path
 
 from fabric_fl.aggregation import AggregationError, AggregationResult, AggregationWorker, RoundInputs, UpdateInput
 from fabric_fl.blobs import BlobReader, BlobStoreError, BlobUnavailableError
+from fabric_fl.notices import Notice, Notify
 
 _MAX_CONCURRENT_FETCHES = 4
 _HANDOVER_WAIT_S = 0.3
@@ -35,9 +36,7 @@ class UpdateFetcher:
         notify: Receives a sentence if an update is missing because a store cannot be read, once for each outage.
     """
 
-    def __init__(
-        self, reader: BlobReader, worker: AggregationWorker, notify: Callable[[str], None] = lambda _: None
-    ) -> None:
+    def __init__(self, reader: BlobReader, worker: AggregationWorker, notify: Notify = lambda _: None) -> None:
         self._notify = notify
         self._unreadable: dict[str, BlobStoreError] = {}  # by MSP ID; written by the threads that fetch
         self._reported: set[str] = set()
@@ -132,7 +131,9 @@ class UpdateFetcher:
         unreadable = dict(self._unreadable)
         for msp_id, error in unreadable.items():
             if msp_id not in self._reported:
-                self._notify(f"cannot read the store of {msp_id}: {error.message}. {error.remedy}")
+                self._notify(
+                    Notice("FL-WARN-STORE", f"cannot read the store of {msp_id}: {error.message}. {error.remedy}")
+                )
         self._reported = set(unreadable)
 
     def _forget_failed(self) -> None:

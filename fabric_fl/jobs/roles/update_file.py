@@ -8,6 +8,7 @@ from pathlib import Path
 
 from fabric_fl.blobs import BlobMissingError, BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -55,5 +56,7 @@ def own_update(context: JobContext, number: int, digest: str, size: int, others:
     except BlobUnavailableError as error:
         if set(error.reasons.values()) != {BlobMissingError.code}:
             raise
-        logger.warning("%s trains again for round %d, whose update is in no store", context.msp_id, number)
+        warn(
+            logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is in no store", context.msp_id, number
+        )
         return None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from functools import cached_property
 from pathlib import Path
 from typing import NamedTuple
@@ -20,6 +20,7 @@ from fabric_fl.learning.disclosure.populations import Patients
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.no_data import NoData
+from fabric_fl.notices import Notice, Notify
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 _FILE = "totals.json"
@@ -55,7 +56,7 @@ class OwnTotals(NoData):
         columns: Columns,
         least: int,
         private: Path,
-        notify: Callable[[str], None],
+        notify: Notify,
         *,
         may_reveal: bool = False,
     ) -> None:
@@ -76,8 +77,11 @@ class OwnTotals(NoData):
             self._choose()
         elif json.loads(self._file.read_text())["data"] != self._digest:
             self._notify(
-                f"{self._task} began with other data of yours, and its statistics come from those. For the present "
-                "data, choose another ID."
+                Notice(
+                    "FL-WARN-TASK-ENDED",
+                    f"{self._task} began with other data of yours, and its statistics come from those. For the present "
+                    "data, choose another ID.",
+                )
             )
 
     def totals(self) -> list[ColumnTotals]:
@@ -94,7 +98,7 @@ class OwnTotals(NoData):
                 text = json.dumps({"data": self._digest, "totals": totals})
                 write_atomically(self._file, text, mode=PRIVATE, durable=True)
                 for notice in notices:
-                    self._notify(notice)
+                    self._notify(Notice("FL-WARN-EARLIER-TASKS", notice))
         return list(_stored(self._file).values())
 
     @cached_property

@@ -15,6 +15,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
+from fabric_fl.notices import warn
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 
 logger = logging.getLogger(__name__)
@@ -160,7 +161,7 @@ class HoldoutFraction:
         if _has_many_duplicates(whole, features):
             if self.memory.may_divide():
                 held[is_repeated] = numbered < limit
-            logger.warning(_DIVIDED if self.memory.may_divide() else _TOGETHER)
+            warn(logger, "FL-WARN-EQUAL-RECORDS", _DIVIDED if self.memory.may_divide() else _TOGETHER)
         held[is_repeated] = self.memory.with_earlier(self.value, numbered, held[is_repeated])
         return held
 

@@ -21,6 +21,7 @@ from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -105,7 +106,7 @@ class ExampleFilter:
             why = choice.why_of_arrays if self._table is None else choice.why
             again, notice = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {why}"
             if why and notice != self._last_notice:
-                logger.warning("%s", notice)
+                warn(logger, "FL-WARN-EARLIER-TASKS", notice)
                 self._last_notice = notice
         self._name, self._read = name, read.take(again)
         return again

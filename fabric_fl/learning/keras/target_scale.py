@@ -8,6 +8,8 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl.notices import warn
+
 logger = logging.getLogger(__name__)
 
 _LARGE = 100
@@ -21,7 +23,9 @@ def warn_of_large_target(loss: Any, labels: Any) -> None:
         return
     sample = np.asarray(labels[:_SAMPLE])
     if sample.dtype.kind in "fiu" and (size := float(np.abs(sample).mean())) > _LARGE:
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-UNSCALED",
             "Your target's values are about %s in size. Optimizers such as Adam then learn very slowly, and SGD often "
             "diverges. Divide the target by a number on which all organisations agree, so that it is about 1.",
             f"{size:,.0f}",

@@ -18,6 +18,7 @@ from fabric_fl.learning.datasets.convert import Array, array_of
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -149,7 +150,7 @@ def in_input_form(data: Any, table: Table, predictions: Mapping[str, Array]) -> 
     warnings from parsing it are logged.
     """
     for doubt in table.doubts:
-        logger.warning("%s", doubt)
+        warn(logger, "FL-WARN-TABLE", doubt)
     if not hasattr(data, "columns"):
         return {"row": table.rows.tolist(), **{name: values.tolist() for name, values in predictions.items()}}
     columns = {}

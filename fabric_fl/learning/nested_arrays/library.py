@@ -16,6 +16,7 @@ from fabric_fl.learning.own_code.array_weights import ArrayLibrary, ArrayWeights
 from fabric_fl.learning.own_code.roles import Role, matching
 from fabric_fl.learning.own_code.weights import Weights
 from fabric_fl.learning.tff.unwrap import is_from
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -88,7 +89,9 @@ class _TreeWeights(ArrayWeights):
             patterns = (
                 part.name if part.is_scalar_counter or part.name == at else dotted_path(at, "*") for part, at in paths
             )
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-OPTIMIZER-STATE",
                 "the task averages an optimizer's state: %s. To keep it in each organisation, the creator passes "
                 "`weights_of(model, local=%s)` for a new task. If averaging is intended, `send=` says so",
                 names_of(sent),

@@ -19,6 +19,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError, TrainerError
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.roles import Part, Role, first_places
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -113,7 +114,9 @@ class Account:
             on_unlike(constant[0])
         if counters:
             self._counters |= counters
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-NOT-SENT",
                 "%s has changed the integers of %s as a counter does, so they stay in your organisation. If that is "
                 "intended, `weights_of(model, local=…)` says so",
                 self._caller,

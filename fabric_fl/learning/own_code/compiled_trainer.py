@@ -21,6 +21,7 @@ from fabric_fl.learning.own_code.models import SharedModel, is_builder
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
@@ -47,7 +48,9 @@ class CompiledTrainer(FitTrainer):
         if isinstance(holdout, Real) and hasattr(data, "element_spec"):
             data = _as_arrays(data, task.training.batch_size)
         if isinstance(holdout, Real) and (hasattr(data, "element_spec") or hasattr(data, "on_epoch_end")):
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-NO-SCORES",
                 "a share cannot be held out of these data, so %s trains on all of them, and gives no scores. For "
                 "scores, pass held-out data as `holdout`",
                 site.name,
@@ -59,9 +62,11 @@ class CompiledTrainer(FitTrainer):
                 keras_evaluate, task.training.batch_size, TrainingTask.from_spec(task).metrics
             )
         if options.get("callbacks"):
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-CALLBACKS",
                 "your callbacks begin anew in each round, and do not see the holdout. For early stopping, give "
-                '`create_task` a rule such as `stop={"patience": 3}`'
+                '`create_task` a rule such as `stop={"patience": 3}`',
             )
         fit = KerasFit({name: options.pop(name) for name in FIT_OPTIONS if name in options})
         super().__init__(task, site, data, holdout, fit=fit, **options)
@@ -72,7 +77,9 @@ class CompiledTrainer(FitTrainer):
         with GLOBAL_RNG_LOCK:
             self._require_compiled(model, "fit")
         if (task.optimizer, task.learning_rate, task.decay) != _DEFAULT_OPTIMIZER and task.privacy is None:
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-NO-EFFECT",
                 "the optimizer, learning rate and decay of %s have no effect, because your model trains as it is "
                 "compiled. Set them in `model.compile`",
                 task.id,
@@ -80,7 +87,12 @@ class CompiledTrainer(FitTrainer):
         super().check(task, model)
         warn_of_large_target(self._cached_user_weights(model).model.loss, first_labels(self._data))
         if task.batch_size != _DEFAULT_BATCH_SIZE and has_own_batches(self._data):
-            logger.warning("the batch size of %s has no effect, because your data come in batches", task.id)
+            warn(
+                logger,
+                "FL-WARN-BATCH-SIZE",
+                "the batch size of %s has no effect, because your data come in batches",
+                task.id,
+            )
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Call Keras's `fit`, and return the update."""
@@ -126,5 +138,5 @@ def _as_arrays(dataset: Any, batch_size: int) -> Any:
     data = as_constant_arrays(dataset)
     if data is not dataset and own_size != batch_size:
         text = "your data set has batches of %d, but with a share held out, it gets the task's `batch_size` of %d"
-        logger.warning(text, own_size, batch_size)
+        warn(logger, "FL-WARN-BATCH-SIZE", text, own_size, batch_size)
     return data

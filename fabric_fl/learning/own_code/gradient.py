@@ -23,6 +23,7 @@ from fabric_fl.learning.own_code.roles import Role
 from fabric_fl.learning.own_code.weights import Weights
 from fabric_fl.learning.seeding import seeded
 from fabric_fl.learning.torch.runtime import torch
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -113,8 +114,11 @@ class HoldoutGradient:
 
     def _note_failure(self, reason: str) -> None:
         if not self._has_failed:
-            level = logging.INFO if self._loss is None else logging.WARNING
-            logger.log(level, "%s scores by many calls of `evaluate`, because %s", self._organisation, reason)
+            text = f"{self._organisation} scores by many calls of `evaluate`, because {reason}"
+            if self._loss is None:
+                logger.info("%s", text)
+            else:
+                warn(logger, "FL-WARN-SLOW", text)
         self._has_failed = True
 
 

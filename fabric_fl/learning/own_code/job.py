@@ -13,6 +13,7 @@ from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.task_config import Scalar, config_of
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import warn
 from fl_device.network import each_batch
 
 logger = logging.getLogger(__name__)
@@ -111,14 +112,19 @@ def track_reads(job: Job) -> tuple[Job, set[str]]:
 def warn_of_ignored_steps(job: Job, read: set[str]) -> None:
     """Warn, in a task's first round, if the task fixes the number of steps and the user's `fit` ignores it."""
     if read.isdisjoint({"steps", "batches"}) and job.steps is not None and job.round == 1:
-        logger.warning(
-            "the task asks for %d steps in a round, but `fit` reads neither `job.batches()` nor `job.steps`", job.steps
+        warn(
+            logger,
+            "FL-WARN-STEPS",
+            "the task asks for %d steps in a round, but `fit` reads neither `job.batches()` nor `job.steps`",
+            job.steps,
         )
 
 
 def warn_of_unread_share() -> None:
     """Warn that the user's `fit` did not read its training data from `job.data`, so may train on held-out examples."""
-    logger.warning(
+    warn(
+        logger,
+        "FL-WARN-JOB-DATA",
         "`fit` does not read `job.data`, so it may train on the share that is held out, which would distort scores and "
-        "metrics. Train on `job.data`, or split the data yourself and pass the held-out part as `holdout`"
+        "metrics. Train on `job.data`, or split the data yourself and pass the held-out part as `holdout`",
     )

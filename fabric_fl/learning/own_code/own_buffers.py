@@ -12,6 +12,7 @@ from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.accounting import names_of
 from fabric_fl.learning.own_code.roles import Role, is_running_statistic, named_places
 from fabric_fl.learning.own_code.weights import Weights
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -45,7 +46,9 @@ class OwnBuffers:
         """Warn once of those that still have their `loaded` values after `fit`. A running statistic has changed."""
         sent, differing, self._differing = weights.sent, self._differing, []
         if constant := [sent[at] for at in differing if np.array_equal(as_array(sent[at].value), loaded[at])]:
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-DIFFERENT-ARRAYS",
                 "%s has other values than the task for %s, which `fit` does not change, and trains with the task's. "
                 "If such an array comes from each organisation's records, as a mean does, the creator writes "
                 '`weights_of(model, local=["%s"])` in a new task. If all must share it, `send=` says so',

@@ -14,6 +14,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.nested_arrays.convert import as_array, leaves
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -54,7 +55,9 @@ class IgnoredWeightsCheck:
         is_own = any(np.array_equal(as_array(given), as_array(array)) for given in candidates for array in alike)
         if candidates and not is_own:
             self._has_warned = True
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-NOT-SENT",
                 "`fit` has returned weights inside a %s, where they are ignored: the model that it was given is sent. "
                 "To send them, return only the model or its weights",
                 type(returned).__name__,

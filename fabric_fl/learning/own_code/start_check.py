@@ -20,6 +20,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.nested_arrays.convert import values_at
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fabric_fl.learning.torch.runtime import torch
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -28,6 +29,7 @@ ADVICE = (
     "model suffers. Restore only the optimizer and the schedule: see `fabric-fl docs recipes`. If your method swaps "
     "the weights on purpose, ignore this."
 )
+_REMEDY = "If it resumes from a checkpoint, restore only the optimizer and the schedule: see `fabric-fl docs recipes`."
 _SAMPLED = 64  # the most values of each array that are compared
 
 
@@ -73,7 +75,7 @@ class StartCheck:
             log.note_start(number, is_replaced=is_replaced)
         if is_replaced and not self._has_warned:
             self._has_warned = True
-            logger.warning("%s %s", finding(organisation, [number]), ADVICE)
+            warn(logger, "FL-WARN-REPLACED-WEIGHTS", "%s %s", finding(organisation, [number]), _REMEDY)
 
     def note_step(self, optimizer: Any) -> None:
         """Compare the weights of a PyTorch optimizer with the committed ones, if this is its first step in `fit`."""

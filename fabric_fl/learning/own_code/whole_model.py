@@ -22,6 +22,7 @@ from fabric_fl.learning.own_code.listing import Listed, Listing, list_arrays, li
 from fabric_fl.learning.own_code.models import arrays_by_name, weights_in
 from fabric_fl.learning.own_code.roles import Part, Role, first_places
 from fabric_fl.learning.torch.runtime import torch
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)
@@ -103,7 +104,9 @@ class WholeModel:
 
     def _warn_of_local_arrays(self) -> None:
         if local := [part for part in self.parts if part.role is Role.LOCAL]:
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-LOCAL-ARRAYS",
                 "The saved model includes your organisation's local arrays (%s), which no other member has seen. "
                 "`fabric-fl models export TASK --out FILE` writes only the committed ones.",
                 names_of(local),

@@ -18,6 +18,7 @@ from fabric_fl.learning.datasets.examples import Examples, require_max_examples
 from fabric_fl.learning.datasets.holdout import HoldoutFraction, example_hashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.tff.datasets import Dataset, is_dataset
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -72,7 +73,11 @@ class Clients:
         The mask covers all examples, one local client after another. A client with no selected example is dropped.
         """
         if any(dataset.can_vary for dataset in self._datasets.values()):
-            logger.warning("some records are excluded from this task, so the dataset is read only once")
+            warn(
+                logger,
+                "FL-WARN-READ-ONCE",
+                "some records are excluded from this task, so the dataset is read only once",
+            )
         ends = np.cumsum([len(self._read[name]) for name in self._names])[:-1]
         kept = zip(self._names, np.split(chosen, ends), strict=True)
         return Clients({name: self._read[name].only(part) for name, part in kept if part.any()}, self._class_weight)
@@ -137,7 +142,9 @@ class Clients:
         """Warn if one of the organisation's `tf.data.Dataset`s that `fit` has read has another batch size."""
         own = {dataset.batch_size for dataset in self._datasets.values()} - {None, size}
         if own:
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-BATCH-SIZE",
                 "the dataset has batches of %s, but the task trains in batches of %d: its creator sets "
                 "`training.batch_size`",
                 *(" or ".join(sorted(map(str, own))), size),
@@ -175,7 +182,9 @@ class Clients:
         except DataError as error:
             if error.code != "FL-DATA-EMPTY":
                 raise
-        logger.warning("the dataset can be read only once, so every round trains on the same examples")
+        warn(
+            logger, "FL-WARN-READ-ONCE", "the dataset can be read only once, so every round trains on the same examples"
+        )
         dataset.can_vary = False
         return None
 

@@ -19,6 +19,7 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.scratch_dir import TrainingFolder
 from fabric_fl.learning.tff.reseeding import DatasetGraph
 from fabric_fl.learning.tff.runtime import tensorflow
+from fabric_fl.notices import warn
 from hlf.osutil.portability import memory
 
 logger = logging.getLogger(__name__)
@@ -57,7 +58,12 @@ class Dataset:
                 remedy="Remove `.repeat()`, or add `.take(n)`. The task's `epochs` repeat the data in each round.",
             )
         if isinstance(self._spec, Mapping) and (unused := [key for key in self._spec if key not in _KEYS]):
-            logger.warning("the dataset's %s are not used: only x, y and sample_weight are", ", ".join(unused))
+            warn(
+                logger,
+                "FL-WARN-UNUSED-DATA",
+                "the dataset's %s are not used: only x, y and sample_weight are",
+                ", ".join(unused),
+            )
 
     def read(self, seed: int, rank: int, limit: int | None, private: Path | None) -> Examples:
         """Iterate over the `tf.data.Dataset` once, and return its examples, in memory or in temporary files.

@@ -15,6 +15,8 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
+from fabric_fl.notices import warn
+
 logger = logging.getLogger(__name__)
 
 PROGRAM = "worker_binary"
@@ -37,7 +39,9 @@ def warn_of_executor(*, immediately: bool) -> None:
         return
     _searched_at = time.monotonic()
     if _has_executor(os.getpid()) and _warning.acquire(blocking=False):
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-OPEN-PORT",
             "your code has started TensorFlow Federated's executor, %s, which listens on all network interfaces "
             "without authentication. Anyone who reaches its port can read and write your files, including records and "
             "keys. Use the built-in training, or isolate this job: see `fabric-fl docs tff`",

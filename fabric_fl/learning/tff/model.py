@@ -27,6 +27,7 @@ from fabric_fl.learning.models.layer_allowlist import check_architecture
 from fabric_fl.learning.optimizers import DEFAULTS, settings_of
 from fabric_fl.learning.tff.runtime import federated, quiet, tensorflow
 from fabric_fl.learning.tff.unwrap import unwrapped
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -103,7 +104,9 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         # is intended, so a difference from the outputs of the user's model only causes a warning.
         distance = distance_between(architecture, model, built)
         if distance > OUTPUT_TOLERANCE:
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-KERAS-VERSION",
                 "in a task, this model's outputs differ by %.2g%%, because `hard_sigmoid` and masks follow Keras 2.14",
                 100 * distance,
             )
@@ -163,7 +166,12 @@ def _rebuild_from_architecture(architecture: str, model: Any) -> Any:
         if not is_keras_3:
             remedy = "Begin the model with a `keras.Input` that has the shape of one example."
             raise ModelError(error.message, code=error.code, remedy=remedy) from None
-        logger.warning("a task can have this model, but not every trainer can build it: %s", error.message)
+        warn(
+            logger,
+            "FL-WARN-KERAS-VERSION",
+            "a task can have this model, but not every trainer can build it: %s",
+            error.message,
+        )
         return None
 
 

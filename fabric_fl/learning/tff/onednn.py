@@ -9,6 +9,8 @@ from functools import cache
 from importlib import import_module
 from typing import Any
 
+from fabric_fl.notices import warn
+
 _SWITCH = "TF_ENABLE_ONEDNN_OPTS"
 
 _log = logging.getLogger(__name__)
@@ -44,7 +46,9 @@ def _is_on_by_default() -> bool:
 
 @cache
 def _warn() -> None:
-    _log.warning(
+    warn(
+        _log,
+        "FL-WARN-SLOW",
         "Your program imported TensorFlow with oneDNN off, so convolutions train several times slower on this "
         "processor. Set the environment variable %s=1 before you start the program.",
         _SWITCH,

@@ -25,6 +25,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -198,5 +199,12 @@ def _have_all_ranks_arrived(name: str) -> bool:
     # The first rank that has an answer decides for all.
     if store.compare_set(key, "", seen) == b"together":
         return True
-    logger.warning("not all %d ranks take part in %s, so rank %d trains without the others", world_size(), name, rank())
+    warn(
+        logger,
+        "FL-WARN-RANKS",
+        "not all %d ranks take part in %s, so rank %d trains without the others",
+        world_size(),
+        name,
+        rank(),
+    )
     return False

@@ -33,6 +33,7 @@ from fabric_fl.learning.torch.modes import in_evaluation
 from fabric_fl.learning.torch.module_spec import FACTORY, OWN, Recipe, require_same_module, versions_of
 from fabric_fl.learning.torch.runtime import adapters, torch
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import warn
 from fl_chaincode.records import Task
 from hlf.osutil.strictyaml import Field
 
@@ -434,8 +435,11 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
         raise ModelError("the module returns NaN or infinity", code="FL-MODEL-SHAPE")
     warn_of_logits(loss, answers)
     if loss.endswith("categorical_crossentropy_from_logits") and _are_probabilities(answers):
-        logger.warning(
-            "the module ends in a softmax, and %s applies a second one, which slows learning: remove that layer", loss
+        warn(
+            logger,
+            "FL-WARN-LOSS",
+            "the module ends in a softmax, and %s applies a second one, which slows learning: remove that layer",
+            loss,
         )
     if classes and (not loss.startswith("sparse_") or answers.shape[1] != len(classes)):
         raise ModelError(

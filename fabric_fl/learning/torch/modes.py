@@ -5,6 +5,8 @@ from __future__ import annotations
 import logging
 from typing import Any
 
+from fabric_fl.notices import warn
+
 logger = logging.getLogger(__name__)
 
 _KEPT = "_fabric_fl_kept_in_evaluation"
@@ -44,13 +46,17 @@ def warn_of_unclear_modes(net: Any) -> None:
     """Warn of a BatchNorm or dropout whose mode in training may not be the one that the module's owner expects."""
     layers, ours = dict(net.named_modules()), _switched_layers(net) if net.training else []
     if switched := [name for name in ours if _learns_statistics(layers[name]) or _is_dropout(layers[name])]:
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-LAYER-MODE",
             "The layers of an earlier result, such as %r, are in training mode during `fit`. To keep one in evaluation "
             "mode, call its `eval()` in `fit`.",
             switched[0],
         )
     if stuck := [name for name in kept_in_evaluation(net) if _learns_statistics(layers.get(name))]:
-        logger.warning(
+        warn(
+            logger,
+            "FL-WARN-LAYER-MODE",
             "The layer %r is in evaluation mode, so its weights are trained, but its running statistics stay as they "
             "are. If you have not chosen that, call your module's `train()` first.",
             stuck[0],

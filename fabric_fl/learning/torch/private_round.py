@@ -33,6 +33,7 @@ from fabric_fl.learning.torch.record_gradients import RecordGradients
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.torch.sampling import sampled_examples
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
 
@@ -213,9 +214,11 @@ def _batch_reader(data: Any, containers: Containers, example: Callable[[Any, int
     if isinstance(data, torch_data.DataLoader):
         sampled = sampled_examples(data)
         if sampled.probabilities is not None or sampled.has_repeats:
-            logger.warning(
+            warn(
+                logger,
+                "FL-WARN-NO-EFFECT",
                 "`job.private` draws each record with the same probability, so your loader's sampler has no effect. "
-                "To favour a rare class, multiply each record's loss by a fixed weight for its class"
+                "To favour a rare class, multiply each record's loss by a fixed weight for its class",
             )
         data, collate = sampled.dataset, data.collate_fn if data.batch_sampler else collate
     if isinstance(data, torch_data.IterableDataset):

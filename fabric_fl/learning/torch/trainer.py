@@ -40,6 +40,7 @@ from fabric_fl.learning.torch.modes import in_evaluation
 from fabric_fl.learning.torch.module_spec import OWN, Recipe
 from fabric_fl.learning.torch.runtime import require_torch, torch
 from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
+from fabric_fl.notices import warn
 
 _log = logging.getLogger(__name__)
 
@@ -328,7 +329,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         # A loop that breaks FedProx or SCAFFOLD causes only a warning, so that existing programs keep running.
         if not self._has_warned and (misuse := penalty.misuse(len(self._data))):
             self._has_warned = True
-            _log.warning("%s. %s", misuse.message, misuse.remedy)
+            warn(_log, "FL-WARN-PENALTY", "%s. %s", misuse.message, misuse.remedy)
         warn_of_ignored_steps(job, read)
         if self._is_share and "data" not in read:
             self._is_share = False
@@ -362,7 +363,9 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
             loss, _, _ = self._forward(task, module, to_device(batch, self._device))
             slopes = torch.autograd.grad(loss, [part for _, part in learnt], allow_unused=True)
             if idle := [name for (name, _), slope in zip(learnt, slopes, strict=True) if slope is None]:
-                _log.warning(
+                warn(
+                    _log,
+                    "FL-WARN-NOT-TRAINED",
                     "these weights did not affect the loss of two examples, and may never be trained: %s. The "
                     "built-in loss uses only the module's first output; a task with the loss `own` can use all",
                     ", ".join(idle[:6]) + (f" and {len(idle) - 6} more" if len(idle) > 6 else ""),
@@ -539,7 +542,9 @@ def _compare_classes(named: tuple[str, ...], own: tuple[str, ...], outputs: int)
         return
     if not named:
         if len(own) != outputs:
-            _log.warning(
+            warn(
+                _log,
+                "FL-WARN-CLASSES",
                 "the data set has %d classes (%s), and the task's model has %d. Check that each class has the same "
                 "number as in the task; a data set's target_transform can renumber them",
                 *(len(own), ", ".join(own), outputs),

@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING
 
 from fabric_fl._text import listed
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.older_contracts import Unknown, is_too_old
 from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError, OrdererError
@@ -350,10 +351,10 @@ class Orderers:
                 asked.request_id, ORDERERS, asked.subject, attachment=asked.attachment, signature=signature
             )
         except FabricFLError as error:
-            if error.code != "FL-ARGUMENT-INVALID" or "kind" not in error.message:
+            if not is_too_old(error, Unknown.VALUE):
                 raise
             raise OrdererError(
-                "the channel's contract is of a release that cannot change orderers",
+                f"the channel's contract seems to be of a release that cannot change orderers: {error.message}",
                 remedy="A majority first runs `fabric-fl network upgrade`. Then repeat this command.",
             ) from error
 

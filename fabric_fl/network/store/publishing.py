@@ -6,6 +6,7 @@ import socket
 from collections.abc import Callable
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.ledger.older_contracts import Unknown, is_too_old
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.plan import Plan
@@ -51,7 +52,7 @@ def publish_addresses(plan: Plan, home: Home, notify: Callable[[str], None]) -> 
     The other members' settings may still name an earlier address, and switch only if the ledger lists it as replaced.
     So the address is also published once for each earlier one that the ledger lacks.
     """
-    from fabric_fl.ledger import FLLedger, LedgerRefused
+    from fabric_fl.ledger import FLLedger
     from hlf.gateway import connect
 
     served = {store.organisation.name for store in served_stores(plan, home)}
@@ -72,7 +73,7 @@ def publish_addresses(plan: Plan, home: Home, notify: Callable[[str], None]) -> 
                     ledger.publish_store(url, replaces=replaced)
                     notify(f"The members read {member.name}'s blobs from {url}.")
         except FabricFLError as error:
-            is_old = isinstance(error, LedgerRefused) and error.code == "FL-FUNCTION-UNKNOWN"
+            is_old = is_too_old(error, Unknown.FUNCTION)
             if former or member.name in served or not is_old:
                 why = "the channel's contract is of an earlier release" if is_old else error.message
                 again = home.command("network", "up")

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
-from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED, metric_values, spared_key
+from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED, metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.history import Figures, round_metrics, stored_models
@@ -38,7 +38,6 @@ class Evidence:
         accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
         overlong_here: In a task without a guard, the overlong updates that a job has measured itself: their lengths in
             per cent of the usual one, by round and sender.
-        spared: The round and sender of each update that version 1 of the guard left out, and version 2 would have kept.
             Validators publish this with their scores, and add it in their own jobs at once.
     """
 
@@ -53,7 +52,6 @@ class Evidence:
         self.compared: Sequence[Opening] = ()
         self.accounts: Sequence[Merit] = ()
         self.overlong_here: dict[int, Mapping[str, int]] = {}
-        self.spared: set[tuple[int, str]] = set()
         self._ledger = ledger
         self._is_training = kind_of(task.model.kind).continues
         self._window = max(_FEWEST_ROUNDS, min(_MOST_ROUNDS, _MOST_SCORES // (task.k * len(task.validators))))
@@ -128,8 +126,6 @@ class Evidence:
             self.compared = [opening for opening in openings if opening.round == compared[0].round]
         self.openings = [opening for opening in (*self.openings, *openings) if opening.round >= recent[0].round]
         self.losses |= {each.j: metric_values(each.metrics)["loss"] for each in settled if "loss" in each.metrics}
-        keys = {spared_key(task.trainers, member): member for member in task.trainers}
-        self.spared.update((each.round, keys[key]) for each in settled for key in each.metrics.keys() & keys.keys())
         for each in settled if task.masking is None else ():
             negative = [member for member, score in each.scores.items() if score < 0]
             if len(negative) == 1 and len(each.scores) >= FEWEST_COMPARED:

@@ -25,7 +25,7 @@ def left_out(evidence: Evidence) -> Iterator[TaskProblem]:
                 lacking[members, refusal.code].append(model)
     for (members, code), models in lacking.items():
         problem = _left_out(evidence, members, code, models)
-        yield with_newer_guard(evidence, problem, models) if code == TOO_LONG else problem
+        yield with_newer_guard(evidence, problem) if code == TOO_LONG else problem
 
 
 def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: Sequence[Model]) -> TaskProblem:

@@ -21,6 +21,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.data.values import Mask
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.trainer import Trainer, TrainingTask
+from fabric_fl.notices import warn
 from fabric_fl.tabular.benefit.holdout_predictions import HALF, Float64, HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
 from fabric_fl.tabular.benefit.paired_test import Differences
@@ -251,7 +252,7 @@ def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec 
         try:
             write_atomically(file, json.dumps(known), mode=PRIVATE)
         except OSError as error:
-            logger.warning("cannot record that %s was tried: %s", task, error)
+            warn(logger, "FL-WARN-PRIVATE-FOLDER", "cannot record that %s was tried: %s", task, error)
     return int(tasks.index(task)) + 1
 
 

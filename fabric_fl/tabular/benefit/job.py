@@ -11,6 +11,7 @@ from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.workflow import JoinDeadline, run
 from fabric_fl.learning import LearningError, TrainingTask
 from fabric_fl.learning.registry import part_of
+from fabric_fl.notices import Notice, WarningError
 from fabric_fl.tabular.benefit.creation import ensure_benefit_task, why_no_benefit
 from fabric_fl.tabular.benefit.task import evaluated_model, prepare
 from fabric_fl.tabular.compare_job import compare
@@ -26,7 +27,7 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
     """
     record = member.ledger.task(task)
     if why := why_no_benefit(member.ledger, record):
-        member.notify(f"{task} has ended. {why}")
+        member.notify(Notice("FL-NOTE-BENEFIT", f"{task} has ended. {why}"))
         return ""
     benefit_task = member.outage.call_with_retry(
         partial(ensure_benefit_task, member.ledger, member.store, record), stop
@@ -42,9 +43,13 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
                 if held is not None:
                     _, predictions = compare(member, task, evaluated_model(benefit_task))
             except LearningError as error:
-                member.notify(f"Your organisation adds nothing to the combined benefit: {error.message}.")
+                member.notify(
+                    Notice(
+                        "FL-NOTE-BENEFIT", f"Your organisation adds nothing to the combined benefit: {error.message}."
+                    )
+                )
         if notice := prepare(member.private, benefit_task, predictions, held):
-            member.notify(notice)
+            member.notify(Notice("FL-NOTE-BENEFIT", notice))
     model = run(member, benefit_task.id, RunOptions(JoinDeadline(member.ledger, benefit_task, stop), progress=False))
     if not model.number:
         return ""
@@ -59,7 +64,9 @@ def report_benefit(member: OrganisationContext, task: str, stop: threading.Event
     """
     try:
         sentence = benefit(member, task, stop)
+    except WarningError:
+        raise
     except FabricFLError as error:  # The finished task's model is not affected.
         sentence = f"The benefit of {task} is not computed: {error.message}"
     if sentence:
-        member.notify(sentence)
+        member.notify(Notice("FL-NOTE-BENEFIT", sentence))

@@ -24,6 +24,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError, TrainingError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
+from fabric_fl.notices import warn
 from fabric_fl.tabular.local_table import OwnTable
 from fabric_fl.tabular.offline_rl.policy import decisions, numbers_of, terms_of, values
 from fabric_fl.tabular.offline_rl.transitions import Log
@@ -150,7 +151,12 @@ class LogTrainer:
         counts = np.bincount(self._log.action, minlength=len(policy.actions))
         never = [action for action, count in zip(policy.actions, counts, strict=True) if not count]
         if never and not self._warned:
-            logger.warning("the log never took %s, so the value of that action is a guess here", ", ".join(never))
+            warn(
+                logger,
+                "FL-WARN-UNSEEN-ACTION",
+                "the log never took %s, so the value of that action is a guess here",
+                ", ".join(never),
+            )
         self._warned = True
 
 

@@ -11,7 +11,8 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.jobs import missed_rounds
 from fabric_fl.jobs.context import RunOptions
 from fabric_fl.jobs.missed_rounds import MissedRounds
-from fabric_fl.jobs.wait_notices import Announcer, Waiting
+from fabric_fl.jobs.wait_notices import Announcer
+from fabric_fl.notice_codes import WAITING
 from fabric_fl.tasks.taskfields import NO_DEADLINE
 
 *QUICK, SLOW = ORGANISATIONS
@@ -27,7 +28,7 @@ def now(monkeypatch):
 
 
 def warnings(notices):
-    return [notice for notice in notices if not isinstance(notice, Waiting) and "round" in notice]
+    return [notice for notice in notices if notice.code != WAITING and "round" in notice]
 
 
 def test_a_slow_trainer_is_told_its_time_and_a_setting_for_each_round_and_the_creator_sees_it(consortium, now):

@@ -1,4 +1,4 @@
-"""Format the saved benchmark results as the tables in docs/measured.md that show what a training round costs."""
+"""Format the saved benchmark results as the tables in measured.md that show what a training round costs."""
 
 from __future__ import annotations
 

@@ -33,8 +33,9 @@ def with_task_fields(method: Callable[..., Task]) -> _CreateTask: ...
 
 def manual(root: Path) -> dict[str, str]:
     """Return the text of each page, and of the file that orders them, by its path in the wheel."""
-    files = [*(root / "docs").glob("*.md"), root / "manual" / "site.yml"]
-    return {f"fabric_fl/docs/{file.name}": file.read_text("utf-8") for file in files}
+    files = {file.relative_to(root).as_posix(): file for file in root.glob("docs/**/*.md")}
+    files["docs/site.yml"] = root / "manual" / "site.yml"
+    return {f"fabric_fl/{path}": file.read_text("utf-8") for path, file in files.items()}
 
 
 def templates(root: Path) -> dict[str, str]:

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Check a task from the query results that docs/audit.md saves: sh audit.sh FOLDER
+# Check a task from the query results that docs/audit/audit.md saves: sh audit.sh FOLDER
 # Needs jq, bc and sha256sum. Exit code: 0 all matches, 1 something differs or is unpaid, 3 files are missing, 4 no check was made.
 set -eu
 work=$(mktemp -d)
@@ -62,7 +62,7 @@ each_round '($consortium[0].organisations // empty) as $members | ($members - ($
   | select(2 * ($agree | length) <= ($members | length))
   | "WARNING round \($n): only \($agree | length) of the \($members | length) present members attested it"' > "$work/warnings"
 
-# 3. Scores, contributions and payments, by the rules of docs/protocol.md. jq sorts the scores and writes a program
+# 3. Scores, contributions and payments, by the rules of docs/specification/protocol.md. jq sorts the scores and writes a program
 # for bc, because products of scores are too large for jq's floating point. Arrays are indexed by trainer.
 each_round 'select($settlement | not) | "DIFFERS round \($n): it is committed, but has not been scored and paid"' >> "$work/differs"
 cat > "$work/program" <<'END'

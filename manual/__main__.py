@@ -25,7 +25,7 @@ _UNSEARCHED = "---\nsearch: {exclude: true}\n---\n"
 def main() -> None:
     """Build the site, and fail on a broken link or if a page would load something from another host."""
     shutil.rmtree(_BUILD, ignore_errors=True)
-    shutil.copytree(_ROOT / "docs", _BUILD / "docs")
+    shutil.copytree(_ROOT / "docs", _BUILD / "docs", ignore=shutil.ignore_patterns("*.md"))
     shutil.copy(_HERE / "site.css", _BUILD / "docs")
     generated = reference.pages(_ROOT / "docs")
     for path, text in (_written_pages() | generated).items():
@@ -46,7 +46,7 @@ def main() -> None:
 
 def _written_pages() -> dict[str, str]:
     """Return the README, the pages of docs/ and the files to which they link, each by its path in the site."""
-    paths = ["README.md", *(f"docs/{file.name}" for file in _ROOT.glob("docs/*.md"))]
+    paths = ["README.md", *(file.relative_to(_ROOT).as_posix() for file in _ROOT.glob("docs/**/*.md"))]
     written = {path: (_ROOT / path).read_text("utf-8") for path in paths}
     pages = {links.site_path(path): with_columns_marked(links.relinked(path, text)) for path, text in written.items()}
     targets = {target for path, text in written.items() for target in links.linked(path, text)}

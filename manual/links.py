@@ -21,6 +21,8 @@ def site_path(path: str) -> str:
     """Return where a file of the repository is in the site."""
     if path == "README.md":
         return "index.md"
+    if path == "docs/README.md":
+        return "contents.md"
     if path.startswith("docs/"):
         return path.removeprefix("docs/")
     return f"files/{path.removesuffix('.md')}.md"

@@ -48,7 +48,13 @@ _FURTHER_NAMES = {
 
 def pages(docs: Path) -> dict[str, str]:
     """Return the text of each page of the reference by its path in the site."""
-    parts = (_python((docs / "api.md").read_text("utf-8")), _commands(), _task_fields(), _contract(), _errors())
+    parts = (
+        _python((docs / "reference/api.md").read_text("utf-8")),
+        _commands(),
+        _task_fields(),
+        _contract(),
+        _errors(),
+    )
     return {f"reference/{path}": text for part in parts for path, text in part}
 
 
@@ -105,8 +111,8 @@ def _task_fields() -> Pages:
     )
     parts = [
         "# Task fields",
-        "These are the fields of a [task file](../tasks.md), and the arguments of "
-        "[`create_task`](../api.md#create-a-task), which has three other defaults.",
+        "These are the fields of a [task file](../train/tasks.md), and the arguments of "
+        "[`create_task`](api.md#create-a-task), which has three other defaults.",
         table(("field", "meaning", "default"), rows),
         "## Fields under `model`",
     ]

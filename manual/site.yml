@@ -44,82 +44,81 @@ plugins:
 
 # `fabric-fl docs` lists the pages in this order, too.
 nav:
-  - Tutorials:
+  - Start:
       - First program: index.md
-      - Installing: installing.md
-      - Keras on Hyperledger Fabric: tutorial-keras.md
-      - Your own PyTorch model: tutorial-pytorch.md
-      - Three companies: tutorial-companies.md
-      - study.md
-  - Guides:
-      - Train:
-          - own-code.md
-          - Lightning, Trainer and JAX: recipes.md
-          - Coming from Flower: flower.md
-          - TensorFlow Federated: tff.md
-          - models.md
-          - tasks.md
-          - mistakes.md
-          - guard.md
-          - common-errors.md
-      - Run a network:
-          - participant.md
-          - operations.md
-          - Tokens: market.md
-          - approvals.md
-          - web-interface.md
-      - Deploy:
-          - companies.md
-          - existing-channel.md
-          - test-network.md
-          - Docker: docker.md
-          - Kubernetes: kubernetes.md
-      - Audit:
-          - model-files.md
-          - verification.md
-          - Audit with Fabric's command line: audit.md
-      - Tables and analyses:
-          - data.md
-          - browser.md
-          - statistics.md
-          - crossing.md
-          - Decision rules: decisions.md
-          - devices.md
-      - Extend:
-          - own-library.md
-          - own-kinds.md
-          - own-studies.md
-  - Explanations:
-      - How a round works: rounds.md
-      - pay.md
-      - What leaves, and who can read it: privacy.md
-      - privacy-details.md
-      - files/SECURITY.md
-      - large-models.md
-      - results.md
-      - Measurements: measured.md
-      - architecture.md
+      - All pages: contents.md
+      - start/installing.md
+      - start/tutorial-keras.md
+      - start/tutorial-pytorch.md
+      - start/tutorial-companies.md
+      - start/rounds.md
+  - Train:
+      - train/own-code.md
+      - train/recipes.md
+      - train/flower.md
+      - train/tff.md
+      - train/models.md
+      - train/tasks.md
+      - train/study.md
+      - train/privacy.md
+      - train/pay.md
+      - train/guard.md
+      - train/mistakes.md
+      - train/large-models.md
+      - train/common-errors.md
+  - Operate:
+      - operate/participant.md
+      - operate/operations.md
+      - operate/market.md
+      - operate/approvals.md
+      - operate/web-interface.md
+      - operate/companies.md
+      - operate/existing-channel.md
+      - operate/test-network.md
+      - operate/docker.md
+      - operate/kubernetes.md
+  - Audit:
+      - audit/model-files.md
+      - audit/verification.md
+      - audit/audit.md
+  - Analyse:
+      - analyse/data.md
+      - analyse/browser.md
+      - analyse/statistics.md
+      - analyse/results.md
+      - analyse/crossing.md
+      - analyse/decisions.md
+      - analyse/devices.md
+  - Extend:
+      - extend/own-library.md
+      - extend/own-kinds.md
+      - extend/own-studies.md
+      - extend/custom-trainers.md
+      - extend/architecture.md
+      - files/CONTRIBUTING.md
   - Reference:
-      - Training:
-          - api.md
-          - own-code-rules.md
-          - flower-rules.md
-          - task-settings.md
-          - reference/task-fields.md
-          - custom-trainers.md
-      - Networks:
-          - profile.md
-          - ports.md
-          - devnet.md
-          - environment.md
-      - Protocol:
-          - protocol.md
-          - codec.md
-          - crossing-protocol.md
-          - Contract: reference/contract.md
+      - reference/api.md
+      - reference/warnings.md
+      - reference/task-settings.md
+      - reference/own-code-rules.md
+      - reference/flower-rules.md
+      - reference/privacy-details.md
+      - reference/profile.md
+      - reference/ports.md
+      - reference/devnet.md
+      - reference/environment.md
+      - reference/glossary.md
+      - reference/task-fields.md
       - Python: reference/python
       - Commands: reference/commands
       - Errors: reference/errors
-      - glossary.md
-      - files/CONTRIBUTING.md
+      - files/SECURITY.md
       - files/CHANGELOG.md
+  - Measurements:
+      - measurements/measured.md
+      - measurements/algorithms.md
+  - Specification:
+      - specification/protocol.md
+      - specification/codec.md
+      - specification/crossing-protocol.md
+      - Contract: reference/contract.md

@@ -1,9 +1,9 @@
 """Run everything on Fabric's own programs and write what happened to docs/compatibility.json: `make test-fabric`.
 
-That file keeps the last run on each minor version of Fabric; FABRIC_BIN leads to the one that is tried. The README's
-table is made from it, so it names the commit and every check. `python tests/compatibility.py SUITE…` runs some suites.
-Each run records the digest of the contract that it tested. When the contract changes, the README must say that its runs
-are of an earlier one: `python tests/compatibility.py --readme` writes that.
+That file keeps the last run on each minor version of Fabric; FABRIC_BIN leads to the one that is tried. The table on
+the page Installing is made from it. `python tests/compatibility.py SUITE…` runs some suites.
+Each run records the digest of the contract that it tested. When the contract changes, the page must say that its runs
+are of an earlier one: `python tests/compatibility.py --page` writes that.
 
 With --deployment, it runs the units and the images instead, and records that in the same file: `make test-deployment`.
 With --docker, it does so with the tests on a real Docker engine: `make test-docker`.
@@ -21,7 +21,7 @@ import subprocess
 import sys
 import tempfile
 import xml.etree.ElementTree as ET
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -34,12 +34,13 @@ from fabric_programs import MISSING  # noqa: E402
 from hosts import missing_for_hosts, remove_abandoned  # noqa: E402
 from images import KEPT_VARIABLE, available_images  # noqa: E402
 
+from fabric_fl import __version__  # noqa: E402
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program  # noqa: E402
 from fabric_fl.network.fabric.tools import Tools  # noqa: E402
 from fl_chaincode.release import rules_digest  # noqa: E402
 
 RECORD = ROOT / "docs" / "compatibility.json"
-README = ROOT / "README.md"
+PAGE = ROOT / "docs/start/installing.md"
 SCHEMA = 2
 SUPPORTED = {
     "Hyperledger Fabric": "2.5 LTS, 3.0 and 3.1",
@@ -67,10 +68,10 @@ DOCKER_PARTS = ("network", "site", "samples", "image", "restart")
 def main() -> int:
     """Run all of it, or the suites that are named, and return the process's exit code.
 
-    With --table it prints the README's table instead, and with --readme it writes that table into the README.
+    With --table it prints the page's table instead, and with --page it writes that table into the page.
     """
-    if sys.argv[1:] == ["--readme"]:
-        README.write_text(with_table(README.read_text(), table(json.loads(RECORD.read_text()))))
+    if sys.argv[1:] == ["--page"]:
+        PAGE.write_text(with_table(PAGE.read_text(), table(json.loads(RECORD.read_text()))))
         return 0
     if sys.argv[1:] == ["--table"]:
         print(table(json.loads(RECORD.read_text())), end="")
@@ -131,16 +132,16 @@ def docker(parts: Sequence[str]) -> int:
 
 
 def write(changes: dict[str, Any], checks: list[dict]) -> int:
-    """Change the record and the README, print the checks that did not pass, and return the process's exit code."""
+    """Change the record and the page, print the checks that did not pass, and return the process's exit code."""
     record = json.loads(RECORD.read_text()) | {"schema": SCHEMA} | changes
     RECORD.write_text(json.dumps(record, indent=1) + "\n")
-    README.write_text(with_table(README.read_text(), table(record)))
+    PAGE.write_text(with_table(PAGE.read_text(), table(record)))
     for check in checks:
         if check["outcome"] != "passed":
             why = f" ({check['reason']})" if "reason" in check else ""
             print(f"{check['outcome']}: {check['suite']}: {check['check']}{why}", file=sys.stderr)
     passed, failed = (sum(check["outcome"] == name for check in checks) for name in ("passed", "failed"))
-    print(f"{passed} of {len(checks)} checks passed; written: {RECORD.relative_to(ROOT)}, {README.name}")
+    print(f"{passed} of {len(checks)} checks passed; written: {RECORD.relative_to(ROOT)}, {PAGE.name}")
     return 1 if failed else 0
 
 
@@ -167,6 +168,7 @@ def described(before: tuple[str, str], checks: list[dict], tested: dict[str, str
     return {
         "date": datetime.datetime.now(datetime.UTC).date().isoformat(),
         "commit": before[0],
+        "fabric-fl": __version__,
         # also when somebody changed or committed something while this ran
         "uncommitted_changes": bool(before[1]) or tree() != before,
         "versions": tested,
@@ -228,7 +230,7 @@ def digests(checks: list[dict]) -> dict[str, list[str]]:
 
 
 def table(record: dict[str, Any]) -> str:
-    """Return the README's table of what was tested, and what did not pass."""
+    """Return the page's table of what was tested, and what did not pass."""
     runs = list(record["runs"].values())
     rows = ["| | tested | supported |", "|---|---|---|"]
     for name, supported in SUPPORTED.items():
@@ -240,7 +242,7 @@ def table(record: dict[str, Any]) -> str:
     if parts := record.get("docker"):
         rows.append(f"| Docker | {tested_in_docker(parts)} | Engine 20.10 and newer, with Compose 2 and newer |")
     if run := record.get("deployment"):
-        tested = "a real systemd, and the chart's pod in the image's contents; no kubelet"
+        tested = f"{which_code([run])}: a real systemd, and the chart's pod in the image's contents; no kubelet"
         rows.append(f"| Deployment | {tested}{shortfall(run['checks'])} | systemd and Kubernetes |")
     failures = [line for run in runs for line in said(run)]
     return "\n".join(
@@ -250,26 +252,34 @@ def table(record: dict[str, Any]) -> str:
             *([*failures, ""] if failures else []),
             which_contract(runs, rules_digest()),
             *filter(None, map(skips, runs)),
-            "[docs/compatibility.json](docs/compatibility.json) has each check;",
-            "[where the engines differ](docs/devnet.md#what-is-different) is written down.",
+            "[The record](../compatibility.json) has each check;",
+            "[where the engines differ](../reference/devnet.md#what-is-different) is written down.",
             "",
         ]
     )
 
 
 def tested_in_docker(parts: dict[str, Any]) -> str:
-    """Return what the README's table says of the engines and images in the records of `make test-docker`."""
+    """Return what the page's table says of the engines and images in the records of `make test-docker`."""
     text = "Engine {Docker Engine}, with images of Fabric {Hyperledger Fabric} that were {Fabric's images}"
     tested = "; ".join(dict.fromkeys(text.format_map(run["versions"]) for run in parts.values()))
     checks = [check for run in parts.values() for check in run["checks"]]
     lacking = ", ".join(part for part in DOCKER_PARTS if part not in parts)
-    untested = "[no Docker Desktop or ARM64](docs/docker.md#what-was-tested)"
-    said = f"{tested}; {untested}{shortfall(checks)}"
+    untested = "[no Docker Desktop or ARM64](../operate/docker.md#what-was-tested)"
+    said = f"{which_code(parts.values())}: {tested}; {untested}{shortfall(checks)}"
     return said + f". These parts of `make test-docker` have no finished run: {lacking}" * bool(lacking)
 
 
+def which_code(runs: Iterable[dict[str, Any]]) -> str:
+    """Return the versions of fabric-fl that runs have tested, each with its commits."""
+    commits: dict[str, list[str]] = {}
+    for run in runs:
+        commits.setdefault(run["fabric-fl"], []).append(run["commit"][:8])
+    return " and ".join(f"fabric-fl {version} at {', '.join(dict.fromkeys(each))}" for version, each in commits.items())
+
+
 def shortfall(checks: list[dict]) -> str:
-    """Return what a row of the README's table adds about checks that failed or were skipped."""
+    """Return what a row of the page's table adds about checks that failed or were skipped."""
     outcomes = [check["outcome"] for check in checks]
     if "failed" in outcomes:
         return f". **{len(outcomes) - outcomes.count('passed')} of {len(outcomes)} checks did not pass**"
@@ -277,7 +287,7 @@ def shortfall(checks: list[dict]) -> str:
 
 
 def which_contract(runs: list[dict[str, Any]], present: str) -> str:
-    """Return the README's sentence that says whether the runs tested the contract with the digest `present`."""
+    """Return the page's sentence that says whether the runs tested the contract with the digest `present`."""
     earlier = [run["versions"]["Hyperledger Fabric"] for run in runs if run.get("contract") != present]
     if not earlier:
         return "These runs tested the present contract."
@@ -285,7 +295,7 @@ def which_contract(runs: list[dict[str, Any]], present: str) -> str:
 
 
 def skips(run: dict[str, Any]) -> str:
-    """Return the README's sentence about the checks that a run has skipped; nothing if it skipped none."""
+    """Return the page's sentence about the checks that a run has skipped; nothing if it skipped none."""
     counts = [each.get("skipped", 0) for each in run["summary"].values()]
     if not any(counts):
         return ""
@@ -294,7 +304,7 @@ def skips(run: dict[str, Any]) -> str:
 
 
 def said(run: dict[str, Any]) -> list[str]:
-    """Return what the README says of the run on one version: nothing where every check passed."""
+    """Return what the page says of the run on one version: nothing where every check passed."""
     counts: dict[str, int] = {}
     for each in run["summary"].values():
         for name, count in each.items():
@@ -322,12 +332,12 @@ def said(run: dict[str, Any]) -> list[str]:
     ]
 
 
-def with_table(readme: str, table_: str) -> str:
-    """Return the README with another table between its marks."""
-    before, start, rest = readme.partition(_MARKS[0])
+def with_table(page: str, table_: str) -> str:
+    """Return the page with another table between its marks."""
+    before, start, rest = page.partition(_MARKS[0])
     _, end, after = rest.partition(_MARKS[1])
     if not (start and end):
-        raise ValueError(f"{README.name} has no marks {' … '.join(_MARKS)}")
+        raise ValueError(f"{PAGE.name} has no marks {' … '.join(_MARKS)}")
     return before + start + table_ + end + after
 
 
@@ -356,7 +366,7 @@ def versions() -> dict[str, str]:
 
 def tree() -> tuple[str, str]:
     """Return the commit and what differs from it; the files that a run writes do not count."""
-    written = [f":!{file.relative_to(ROOT)}" for file in (RECORD, README)]
+    written = [f":!{file.relative_to(ROOT)}" for file in (RECORD, PAGE)]
     return git("rev-parse", "HEAD"), git("status", "--porcelain", "--", ".", *written)
 
 

@@ -21,7 +21,7 @@ row says otherwise. Flower's simulation does the same training without that."""
 _WORKERS = """\
 The time ratios vary by about 10% between runs.
 fabric-fl's worker processes have [settings](bench/README.md#whole-jobs-on-fashion-mnist) that speed up Keras, and that
-Flower's lack. [Measured](docs/measured.md) has the times and the method."""
+Flower's lack. [Measured](docs/measurements/measured.md) has the times and the method."""
 _JOB = """\
 ## Whole jobs
 
@@ -30,7 +30,7 @@ them unless they are masked. It runs on devnet, unless a row says otherwise."""
 _JOBS = {
     "Keras": """\
 - **With Keras,** they train a small convolutional network for 20 rounds, as in
-  [`examples/fashion.py`](../examples/fashion.py). fabric-fl was tuned on this job.""",
+  [`examples/fashion.py`](../../examples/fashion.py). fabric-fl was tuned on this job.""",
     "PyTorch": f"""\
 - **With PyTorch,** they train a larger one for {PYTORCH_ROUNDS} rounds, with loaders, batch normalisation, dropout and
   Adam. The script is not tuned, but profiling it led to general improvements in fabric-fl's worker processes.""",
@@ -42,9 +42,9 @@ Accuracy is that on the 10,000 test images. A run is timed from the start of its
 peak memory of all its processes. Rows with a range ran three times, in turns, and show medians."""
 _ALGORITHMS = """\
 With version {}, ten organisations trained a small convolutional network on Fashion-MNIST with plain SGD, for one epoch
-in each round, in [one run for each algorithm](../bench/README.md#algorithms-for-uneven-organisations). The figures are
-the mean accuracy on the test images in the last five rounds. With all images in one place, the best five epochs in a
-row reach {:.1%}."""
+in each round, in [one run for each algorithm](../../bench/README.md#algorithms-for-uneven-organisations). The figures
+are the mean accuracy on the test images in the last five rounds. With all images in one place, the best five epochs in
+a row reach {:.1%}."""
 
 
 def read(file: Path) -> Saved:
@@ -68,11 +68,11 @@ def blocks(saved: Saved) -> dict[str, str]:
         measured = [_JOB, jobs, summary.comparison(saved), f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip()]
         measured += [summary.fabric_beside_devnet(saved), summary.over_seeds(saved)]
     if summary.has_convergence(saved):
-        picture = f"![Accuracy by round of each algorithm](pictures/{_CONVERGENCE})"
+        picture = f"![Accuracy by round of each algorithm](../pictures/{_CONVERGENCE})"
         versions = sorted({saved[run.key]["version"] for run in CONVERGENCE if run.key in saved})
         method = _ALGORITHMS.format(" or ".join(versions), summary.pooled_accuracy(saved))
         models = [summary.best_settings(saved), method, picture, summary.convergence(saved)]
-    pages = {"README.md": readme, "docs/measured.md": measured, "docs/models.md": models}
+    pages = {"README.md": readme, "docs/measurements/measured.md": measured, "docs/measurements/algorithms.md": models}
     return {path: "\n\n".join(filter(None, parts)) for path, parts in pages.items()}
 
 

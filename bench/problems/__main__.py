@@ -1,4 +1,4 @@
-"""`python -m bench.problems`: count missed mistakes and false alarms, and write the tables of docs/mistakes.md."""
+"""`python -m bench.problems`: count missed mistakes and false alarms, and write the tables of mistakes.md."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ from bench.report_page import run_parts
 
 if __name__ == "__main__":
     parts = {"problems": tables.section, "hospitals": tables.hospitals, "diverges": tables.divergence}
-    run_parts(__doc__, Path(__file__).parents[2] / "docs" / "mistakes.md", parts)
+    run_parts(__doc__, Path(__file__).parents[2] / "docs/train/mistakes.md", parts)

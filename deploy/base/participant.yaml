@@ -1,4 +1,4 @@
-# An organisation's standing participant and its store. docs/kubernetes.md lists the Secrets and the claim that they need.
+# An organisation's standing participant and its store. docs/operate/kubernetes.md lists the Secrets and the claim that they need.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -6,7 +6,7 @@ metadata:
 data:
   assignments.yaml: |
     schema: 1
-    assignments: [] # docs/participant.md describes the entries.
+    assignments: [] # docs/operate/participant.md describes the entries.
 ---
 apiVersion: apps/v1
 kind: StatefulSet

@@ -56,7 +56,7 @@ def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArra
 
 
 def weights_of(model: bytes) -> list[npt.NDArray[Any]]:
-    """Return a model blob's float32 weights as views without copying; docs/codec.md describes the format."""
+    """Return a model blob's float32 weights as views without copying; codec.md describes the format."""
     length = int.from_bytes(model[:8], "little")
     header = json.loads(model[8 : 8 + length])
     header.pop("__metadata__")

@@ -5,7 +5,7 @@ No party may see another's values, so each total is split into shares: random-lo
 
 Each of the four parties sends one update. Every share is sent by two parties, so one party cannot falsify it: the two
 copies must agree. The round's model stores the totals as base-256 digits, which float32 holds exactly.
-docs/crossing-protocol.md defines the totals; this module treats them as named arrays.
+docs/specification/crossing-protocol.md defines the totals; this module treats them as named arrays.
 """
 
 from __future__ import annotations

@@ -2,7 +2,7 @@
 
 An optimiser (a "server step") is a frozen dataclass with two pure functions over float64 blocks, so a model of any size
 can be streamed through it. Both are elementwise and use only addition, subtraction, multiplication, division and square
-root, each as a separate, correctly rounded numpy call in the order that docs/codec.md specifies. Every machine
+root, each as a separate, correctly rounded numpy call in the order that codec.md specifies. Every machine
 therefore gets the same bytes.
 
 The adaptive steps are Algorithm 2 of Reddi et al., with names as in `tff.learning.optimizers`. TFF differs in two

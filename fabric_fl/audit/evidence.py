@@ -1,6 +1,6 @@
 """Query a task's ledger records, each peer's latest block hash and a block's endorsers, for an auditor.
 
-These are the queries that docs/audit.md runs with Fabric's `peer` program.
+These are the queries that docs/audit/audit.md runs with Fabric's `peer` program.
 """
 
 from __future__ import annotations

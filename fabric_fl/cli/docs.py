@@ -17,16 +17,16 @@ _PACKAGE = Path(__file__).parents[1]
 def pages() -> dict[str, Path]:
     """Return the Markdown file of each page of the manual, by name, from the installed package or a checkout."""
     folder = _PACKAGE / "docs" if (_PACKAGE / "docs").is_dir() else _PACKAGE.parent / "docs"
-    return {file.stem: file for file in sorted(folder.rglob("*.md"))}
+    return {file.stem: file for file in sorted(folder.glob("*/*.md"))}
 
 
 def contents() -> dict[str, list[str]]:
-    """Return the names of the pages in each part of the manual, such as "Guides", in the order of its site."""
+    """Return the names of the pages in each part of the manual, such as "Train", in the order of its site."""
     import yaml
 
     shipped = _PACKAGE / "docs" / "site.yml"
     settings = shipped if shipped.is_file() else _PACKAGE.parent / "manual" / "site.yml"
-    names = {file.name: name for name, file in pages().items()}
+    names = {f"{file.parent.name}/{file.name}": name for name, file in pages().items()}
     return {
         title: [names[path] for path in _paths(entries) if path in names]  # The site also has generated pages.
         for part in yaml.safe_load(settings.read_text("utf-8"))["nav"]

@@ -231,7 +231,7 @@ _SERVER_STEP_DEFAULTS = {
     "epsilon": "0.001",
     "initial_preconditioner_value": "0.000001",
 }
-"""Default settings of the server optimisers, besides the learning rate. docs/task-settings.md shows them, too."""
+"""Default settings of the server optimisers, besides the learning rate. task-settings.md shows them, too."""
 
 
 def _default_training_settings(given: Mapping[str, Any]) -> dict[str, Any]:

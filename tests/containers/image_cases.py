@@ -1,4 +1,4 @@
-"""The image of deploy/Dockerfile, built and run as docs/docker.md says."""
+"""The image of deploy/Dockerfile, built and run as docs/operate/docker.md says."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/test-network.md and docs/existing-channel.md as printed, on the test network of fabric-samples.
+"""docs/operate/test-network.md and docs/operate/existing-channel.md as printed, on the test network of fabric-samples.
 
 Its peers are unchanged; only `network.sh` waits longer. The tests build on each other, in the order of this file.
 """

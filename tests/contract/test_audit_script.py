@@ -21,7 +21,7 @@ pytestmark = pytest.mark.skipif(
 
 
 def save(folder, task, read):
-    """Save what docs/audit.md saves; `read` returns a query's answer."""
+    """Save what docs/audit/audit.md saves; `read` returns a query's answer."""
     for name, function in {
         "task": "tasks:Read",
         **{each: f"{each}:List" for each in ("rounds", "models", "scores")},

@@ -1,4 +1,4 @@
-"""The hashes of docs/protocol.md, against the same hashes written out by hand."""
+"""The hashes of docs/specification/protocol.md, against the same hashes written out by hand."""
 
 import hashlib
 import json

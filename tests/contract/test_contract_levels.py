@@ -92,7 +92,7 @@ def test_a_call_that_differs_from_an_earlier_level_shows_a_higher_one_in_the_rea
 def test_the_protocol_has_rows_for_each_level_and_no_rule_asks_for_a_higher_one():
     package = Path(fl_chaincode.__file__).parent
     source = "".join(path.read_text() for path in package.rglob("*.py"))
-    page = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text()
+    page = (Path(__file__).parents[2] / "docs/specification/protocol.md").read_text()
     table = page.partition("\n## Levels of rules\n")[2].partition("\n## ")[0]
     levels = {str(level) for level in range(1, NEWEST_LEVEL + 1)}
     assert set(re.findall(r"has_level\((\d+)\)", source)) == set(re.findall(r"^\| (\d+) \|", table, re.M)) == levels

@@ -1,4 +1,4 @@
-"""The scoring rule `merit`: a worked example, the formula in docs/protocol.md, and dishonest scorers."""
+"""The scoring rule `merit`: a worked example, the formula in docs/specification/protocol.md, and dishonest scorers."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from fl_chaincode.records import Account, Merit, Opening
 
 A, B, C = ORG1, ORG2, ORG3
 Scores = dict[str, dict[str, int]]
-PAGE = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/specification/protocol.md").read_text()
 RULE, _ = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 

@@ -24,7 +24,7 @@ from fl_chaincode.routes import FUNCTIONS
 pytestmark = pytest.mark.soak
 
 ATTEMPTS = 60
-"""The attempts that a call may need, as docs/protocol.md states them."""
+"""The attempts that a call may need, as docs/specification/protocol.md states them."""
 SUSPENDED_ATTEMPTS = 7  # A suspended organisation has five changes of its profile left, and its withdrawal.
 DECIDING = ("rounds:Seal", "rounds:Commit", "rounds:Abort", "rounds:Settle", "consortium:Vote")
 CONTRACTS = sorted({function.partition(":")[0] for function in WRITING})

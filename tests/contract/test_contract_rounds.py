@@ -20,7 +20,7 @@ def scenario() -> Scenario:
 
 
 def rank(j: int, base: str, participant: str) -> bytes:
-    """The selection hash, written out as docs/protocol.md describes it."""
+    """The selection hash, written out as docs/specification/protocol.md describes it."""
     fields = [b"fl/select/v1", TASK.encode(), str(j).encode(), base.encode(), participant.encode()]
     return hashlib.sha256(b"".join(len(field).to_bytes(8, "big") + field for field in fields)).digest()
 

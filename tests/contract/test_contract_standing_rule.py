@@ -20,7 +20,7 @@ from fl_chaincode.records import Standing
 A, B, C = ORG1, ORG2, ORG3
 Marks = dict[str, dict[str, int]]
 STANDING = {"rule": "standing", "checking_percent": 25, "cap_percent": 200}
-PAGE = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/specification/protocol.md").read_text()
 _, RULE = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 

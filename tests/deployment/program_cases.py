@@ -23,7 +23,7 @@ from waiting import wait_for
 pytestmark = pytest.mark.timeout(2400)
 
 IMAGE = "fabric-fl:torch"
-PAGE = (ROOT / "docs" / "kubernetes.md").read_text()
+PAGE = (ROOT / "docs/operate/kubernetes.md").read_text()
 PROGRAM = Path(__file__).with_name("train.py")
 CREATE = """
 import sys, fabric_fl as fl, numpy as np

@@ -1,4 +1,4 @@
-"""Companies that found a channel together, as docs/companies.md says, and train on it."""
+"""Companies that found a channel together, as docs/operate/companies.md says, and train on it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The commands of docs/companies.md, grouped by heading and by the company that runs them."""
+"""The commands of docs/operate/companies.md, grouped by heading and by the company that runs them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""docs/api.md and docs/tff.md: their examples run as they are printed."""
+"""docs/reference/api.md and docs/train/tff.md: their examples run as they are printed."""
 
 import re
 from pathlib import Path
@@ -9,8 +9,7 @@ from tff_tasks import run_program
 
 from fabric_fl.learning.trainer import OptionalMethods
 
-DOCS = Path(__file__).parents[2] / "docs"
-PAGE = (DOCS / "api.md").read_text()
+PAGE = Page.read("api.md").text
 
 
 def run_page(name):
@@ -28,7 +27,7 @@ def run_page(name):
 @pytest.mark.tff
 def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path):
     """They run in a separate program, because they start TensorFlow Federated's own executor."""
-    page = (DOCS / "tff.md").read_text().partition("\n## Continue in plain TFF")[0]  # export tests run the rest
+    page = Page.read("tff.md").text.partition("\n## Continue in plain TFF")[0]  # export tests run the rest
     script = "".join(block.text for block in Page(page).blocks("python"))
     printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
 
@@ -57,7 +56,7 @@ def test_the_custom_trainer_of_the_reference_finds_its_line():
 
 
 def test_optional_methods_documents_every_optional_trainer_member():
-    assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in (DOCS / "custom-trainers.md").read_text()
+    assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in Page.read("custom-trainers.md").text
     assert all(method.__doc__ for name, method in vars(OptionalMethods).items() if not name.startswith("_"))
     assert all(f"{name}: " in OptionalMethods.__doc__ for name in OptionalMethods.__annotations__)
 
@@ -66,9 +65,9 @@ def test_optional_methods_documents_every_optional_trainer_member():
 def test_every_name_in_the_api_table_exists_and_has_an_example(module):
     (row,) = re.findall(rf"^\| `{re.escape(module)}` \| (.*) \|$", PAGE, re.MULTILINE)
     imported = __import__(module, fromlist=["_"])
-    links = re.findall(r"\[(.*?)\]\(([\w.-]*)#?[\w-]*\)", row)
+    links = re.findall(r"\[(.*?)\]\(([\w./-]*)#?[\w-]*\)", row)
     pages = {name: page or "api.md" for names, page in links for name in re.findall(r"`(\w+)`", names)}
     for name in re.findall(r"`(\w+)`", row):
         assert hasattr(imported, name), name
-        sections = (DOCS / pages[name]).read_text().partition("\n## ")[2]  # of the page that the name links to
+        sections = Page.read(Path(pages[name]).name).text.partition("\n## ")[2]  # of the page that the name links to
         assert re.search(rf"\b{name}\b", sections), name

@@ -1,4 +1,4 @@
-"""Every command of docs/audit.md, run in one shell on both engines; each block prints what the page says."""
+"""Every command of docs/audit/audit.md, run in one shell on both engines; each block prints what the page says."""
 
 from __future__ import annotations
 

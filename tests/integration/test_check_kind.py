@@ -16,7 +16,7 @@ from fabric_fl.plugins import load_plugin
 from fabric_fl.testing import check_kind
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "own-kinds.md").read_text()
+PAGE = (ROOT / "docs/extend/own-kinds.md").read_text()
 FILES = dict(re.findall(r"```python\n# (\w+\.py)\n(.*?)```", PAGE, re.DOTALL))
 NAMES = ["North", "South", "East"]
 COLUMNS = {

@@ -1,4 +1,4 @@
-"""docs/common-errors.md: each mistake is made here, and gets the message that the page shows below its heading."""
+"""common-errors.md: each mistake is made here, and gets the message that the page shows below its heading."""
 
 import re
 from pathlib import Path

@@ -1,4 +1,4 @@
-"""The pods' commands and probes work as plain processes on devnet, with the files that docs/kubernetes.md asks for.
+"""The pods' commands and probes work as plain processes on devnet, with the files that kubernetes.md asks for.
 
 org1 runs in the pod. org2 can read org1's updates only from the pod's store.
 """
@@ -18,7 +18,7 @@ from fabric_fl.cli import main
 from fabric_fl.learning import NumpyTrainer, describe_mlp
 from fabric_fl.testing import Network
 
-PAGE = (ROOT / "docs" / "kubernetes.md").read_text()
+PAGE = (ROOT / "docs/operate/kubernetes.md").read_text()
 TOKEN = re.search(r"`/(\S+/metrics.token)`", PAGE)[1]
 X = np.random.default_rng(1).uniform(-1, 1, (40, 2)).astype(np.float32)
 Y = (X[:, 0] > 0).astype(np.float32)

@@ -1,4 +1,4 @@
-"""`fabric-fl network` as docs/devnet.md shows it: an in-memory devnet that runs a user's chaincode."""
+"""`fabric-fl network` as docs/reference/devnet.md shows it: an in-memory devnet that runs a user's chaincode."""
 
 from __future__ import annotations
 

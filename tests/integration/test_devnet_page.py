@@ -1,4 +1,4 @@
-"""The examples of docs/devnet.md, run as printed except that they use a free port."""
+"""The examples of docs/reference/devnet.md, run as printed except that they use a free port."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from waiting import wait_for
 
 from hlf.osutil.ports import free_ports
 
-PAGE = "".join((Path(__file__).parents[2] / name).read_text() for name in ("docs/devnet.md", "hlf/README.md"))
+PAGE = "".join((Path(__file__).parents[2] / name).read_text() for name in ("docs/reference/devnet.md", "hlf/README.md"))
 PYTHON, SHELL = (re.findall(rf"^```{kind}\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL) for kind in ("python", "sh"))
 BY_HAND = {**os.environ, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}  # an activated environment
 

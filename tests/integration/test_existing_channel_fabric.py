@@ -1,4 +1,4 @@
-"""docs/existing-channel.md as printed, on the network of bank_network/up.sh, which none of our code configures.
+"""docs/operate/existing-channel.md as printed, on the network of bank_network/up.sh, which none of our code configures.
 
 Nord's key is only in SoftHSM, and its first peer is killed during each task. Berg uses its own CA.
 With KEEP_EXPORT=1, the run replaces tests/vectors/bank_network.tar.xz, which CI verifies.

@@ -47,7 +47,7 @@ from hlf.gateway.proposal import Proposal
 from hlf.identity import Identity, SigningIdentity
 from hlf.profile import ConnectionProfile
 
-PAGE = (Path(__file__).parents[2] / "docs" / "model-files.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/audit/model-files.md").read_text()
 NAMES = ["North", "South", "East"]
 MODEL = {"query": np.zeros((2, 3), "f4"), "value": np.ones((2, 3), "f4"), "the bias": np.zeros((), "f4")}
 DATA = {name: np.full(40, place + 1.0) for place, name in enumerate(NAMES)}

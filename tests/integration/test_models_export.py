@@ -48,7 +48,9 @@ print(json.dumps([model(tf.constant(json.loads(rows))).numpy().tolist() for mode
 assert not any(name.startswith("fabric_fl") for name in sys.modules)
 """
 
-PAGE = "".join((Path(__file__).parents[2] / "docs" / name).read_text() for name in ("verification.md", "tff.md"))
+PAGE = "".join(
+    (Path(__file__).parents[2] / "docs" / name).read_text() for name in ("audit/verification.md", "train/tff.md")
+)
 _, *COMMANDS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 (THEIR_PROGRAM,) = re.findall(r"^```python\n(process = tff\S+fed_avg\(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 WITH_TFF = f"""

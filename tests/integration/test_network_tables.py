@@ -24,7 +24,7 @@ from fabric_fl.network import Consortium
 from fabric_fl.tabular.benefit.comparison import Comparison
 
 COMMAND = Path(sys.executable).with_name("fabric-fl")
-PAGE = (Path(__file__).parents[2] / "docs" / "data.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/analyse/data.md").read_text()
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 (PROGRAM,) = (program for program in PROGRAMS if "fl.connect" in program)
 SCHEMA = """\

@@ -1,4 +1,4 @@
-"""Monitoring, backups and recovery from a lost disk on a Fabric network, as docs/operations.md describes them."""
+"""Monitoring, backups and recovery from a lost disk on a Fabric network, as operations.md describes them."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from hlf.gateway import connect
 
 pytestmark = needs_fabric
 
-PAGE = Path(__file__).parents[2] / "docs" / "operations.md"
+PAGE = Path(__file__).parents[2] / "docs/operate/operations.md"
 CONSORTIUM = """\
 schema: 1
 channel: fl

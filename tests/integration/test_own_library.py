@@ -1,4 +1,4 @@
-"""The package of docs/own-library.md works as printed, and `check_library` finds what is wrong with other ones."""
+"""The package of own-library.md works as printed, and `check_library` finds what is wrong with other ones."""
 
 import re
 import subprocess
@@ -17,7 +17,7 @@ from fabric_fl.learning.nested_arrays.library import NestedArrays
 from fabric_fl.testing import check_library
 
 ROOT = Path(__file__).parents[2]
-FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", (ROOT / "docs" / "own-library.md").read_text(), re.DOTALL))
+FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", (ROOT / "docs/extend/own-library.md").read_text(), re.DOTALL))
 X = np.random.default_rng(0).normal(size=(80, 2))
 DATA = (X, X @ [1, -2] + 3)
 

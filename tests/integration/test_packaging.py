@@ -159,7 +159,7 @@ def test_the_wheels_hold_the_packages_their_licence_and_nothing_else(wheels):
 
 
 def test_an_installation_has_the_manual(base, tmp_path):
-    assert run(base / "fabric-fl", "docs", cwd=tmp_path).startswith("Tutorials:")
+    assert run(base / "fabric-fl", "docs", cwd=tmp_path).startswith("Start:")
     printed = run(base / "fabric-fl", "docs", "glossary", cwd=tmp_path)
 
     assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()
@@ -322,7 +322,7 @@ def test_each_installation_command_of_the_docs_works(pip, wheels, tmp_path):
     else:
         subprocess.run([sys.executable, "-m", "venv", programs.parent], env=outside(), check=True)
     install(UV, "pip", "install", "--quiet", "--python", programs / "python", f"{wheels[0]}[examples]")
-    _with_uv, ways, brackets, extras = code_blocks(ROOT / "docs" / "installing.md")
+    _with_uv, ways, brackets, extras = code_blocks(ROOT / "docs/start/installing.md")
     assert len(ways.splitlines()) == 3
 
     for command, folder in zip(ways.splitlines(), (ROOT, tmp_path, wheels[0].parent), strict=True):

@@ -1,4 +1,4 @@
-"""Only the sockets of docs/ports.md listen, they give strangers what it says, and no record or key is open to others.
+"""Only the sockets of ports.md listen, they give strangers what it says, and no record or key is open to others.
 
 tests/libraries/ports_flower_keras_torch_cases.py has the jobs with the other libraries.
 """

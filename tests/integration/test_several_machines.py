@@ -1,4 +1,4 @@
-"""docs/companies.md on several machines: companies that share nothing but the files which the page has them send."""
+"""companies.md on several machines: companies that share nothing but the files which the page has them send."""
 
 from __future__ import annotations
 

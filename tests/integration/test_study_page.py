@@ -1,4 +1,4 @@
-"""docs/study.md: its files and commands run as they are printed, on the records of four real clinics."""
+"""docs/train/study.md: its files and commands run as they are printed, on the records of four real clinics."""
 
 import numpy as np
 import pytest

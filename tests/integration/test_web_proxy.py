@@ -100,7 +100,7 @@ def test_people_log_in_through_a_proxy_and_events_come_at_once(tmp_path):
 
 
 def test_a_large_table_arrives_through_the_documented_proxy(tmp_path):
-    manual = (Path(__file__).parents[2] / "docs" / "web-interface.md").read_text()
+    manual = (Path(__file__).parents[2] / "docs/operate/web-interface.md").read_text()
     settings = re.search(r"ssl_certificate_key .*?;(.*?)location /", manual, re.DOTALL)[1]
     (port,), desk = free_ports(1), Workspace(tmp_path)
     with (

@@ -1,6 +1,6 @@
 """A year of five sites on Hyperledger Fabric, in network namespaces, with certificates that last seven minutes.
 
-The sites run the commands of docs/companies.md and docs/operations.md, and their services start every job. They are
+The sites run the commands of companies.md and operations.md, and their services start every job. They are
 hosts with a real systemd if this machine can run those; otherwise a script stands in for it. The tests build on each
 other, in the order of this file.
 """
@@ -88,8 +88,8 @@ def profile(site: Company) -> Path:
 
 
 def printed(command: str) -> str:
-    """Return the line of docs/operations.md that has this command, with a folder of the site as the backup's disk."""
-    page = (TESTS.parent / "docs" / "operations.md").read_text()
+    """Return the line of operations.md that has this command, with a folder of the site as the backup's disk."""
+    page = (TESTS.parent / "docs/operate/operations.md").read_text()
     return re.findall(rf"^fabric-fl {command}.*$", page, re.MULTILINE)[0].replace("/mnt/", "$HOME/")
 
 

@@ -215,7 +215,7 @@ def test_a_task_starts_from_the_servers_own_first_parameters(north, tmp_path, ta
 
 
 def test_the_example_prints_what_the_manual_shows(capsys):
-    script, page = ROOT / "examples/flower_script.py", (ROOT / "docs/flower.md").read_text()
+    script, page = ROOT / "examples/flower_script.py", (ROOT / "docs/train/flower.md").read_text()
 
     runpy.run_path(str(script))
 

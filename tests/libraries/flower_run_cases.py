@@ -269,7 +269,7 @@ def test_two_losses_give_no_scores_until_one_is_named(tmp_path, caplog):
 
 
 def test_the_example_runs_as_the_manual_prints_it_and_stdout_has_only_the_result():
-    printed = re.search(r"^fabric-fl (run app .*)", (ROOT / "docs/flower.md").read_text(), re.MULTILINE)[1]
+    printed = re.search(r"^fabric-fl (run app .*)", (ROOT / "docs/train/flower.md").read_text(), re.MULTILINE)[1]
     Path("app").symlink_to(ROOT / "examples/flower_app")
     command, rounds = [sys.executable, "-m", "fabric_fl.cli", *shlex.split(printed), "--format", "json"], 3
 

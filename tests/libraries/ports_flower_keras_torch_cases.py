@@ -1,4 +1,4 @@
-"""Jobs with PyTorch, Keras 3 and Flower have only the sockets of docs/ports.md, and keep records and keys private."""
+"""Jobs with PyTorch, Keras 3 and Flower have only the sockets of ports.md, and keep records and keys private."""
 
 import sys
 

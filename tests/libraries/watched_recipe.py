@@ -1,4 +1,4 @@
-"""Run a program of docs/recipes.md unchanged, store the batches that it trains on, and kill North's job twice.
+"""Run a program of docs/train/recipes.md unchanged, store the batches that it trains on, and kill North's job twice.
 
 Usage: watched_recipe.py job.py RECIPE PROFILE NAME. Each call of `fit` writes its batches to NAME-ROUND-CALL.npz.
 """

@@ -56,7 +56,7 @@ def python(root: Path) -> dict[str, dict]:
 
 def documented(root: Path) -> Iterator[tuple[str, str]]:
     """Yield what README, docs, examples and demo import."""
-    files = [root / "README.md", *(root / "docs").glob("*.md"), *(root / "examples").rglob("*.py")]
+    files = [root / "README.md", *(root / "docs").rglob("*.md"), *(root / "examples").rglob("*.py")]
     for file in [*files, *(root / "demo").glob("*.py")]:
         for module, names in DOCUMENTED.findall(file.read_text()):
             yield from ((module, name.split(" as ")[0].strip()) for name in names.split(",") if name.strip())

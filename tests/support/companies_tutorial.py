@@ -1,4 +1,4 @@
-"""Follow docs/tutorial-companies.md, with a terminal for each hospital."""
+"""Follow docs/start/tutorial-companies.md, with a terminal for each hospital."""
 
 from __future__ import annotations
 

@@ -12,7 +12,15 @@ from fabric_fl.cli.docs import contents
 OWN_SET_UP = {"audit", "companies", "docker", "existing-channel", "kubernetes", "test-network", "web-interface"}
 """Guides whose commands need more than an empty folder, such as a running network, other machines or a cluster."""
 
-GUIDES = [name for name in contents()["Guides"] if name not in OWN_SET_UP]
+TESTED_ELSEWHERE = {"custom-trainers", "study"}
+WITHOUT_EXAMPLE = {"architecture", "large-models", "pay", "privacy", "results"}
+
+GUIDES = [
+    name
+    for part in ("Train", "Operate", "Audit", "Analyse", "Extend")
+    for name in contents()[part]
+    if name not in OWN_SET_UP | TESTED_ELSEWHERE | WITHOUT_EXAMPLE
+]
 
 
 def example_steps(page: Page) -> list[Block]:

@@ -1,4 +1,4 @@
-"""docs/crossing-protocol.md written a second time, from the text alone, with Python's integers.
+"""docs/specification/crossing-protocol.md written a second time, from the text alone, with Python's integers.
 
 It knows all four seats' keys and tables, and returns every message of a round. Slow: it is for tests.
 """

@@ -1,4 +1,4 @@
-"""The masks of docs/codec.md written a second time, from the text alone: X25519, HKDF and AES-256 in integers.
+"""The masks of codec.md written a second time, from the text alone: X25519, HKDF and AES-256 in integers.
 
 Slow and open to whoever measures time: it is for tests.
 

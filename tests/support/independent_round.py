@@ -1,4 +1,4 @@
-"""docs/codec.md written a second time, from the text alone: standard library, exact arithmetic, nothing of ours.
+"""codec.md written a second time, from the text alone: standard library, exact arithmetic, nothing of ours.
 
 Numbers are rationals or Python integers until they become bytes. The server steps come from exact_steps.py, which keeps
 to the same.

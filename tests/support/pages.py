@@ -68,7 +68,8 @@ class Page:
     @classmethod
     def read(cls, name: str) -> Self:
         """Return the page of docs/ with this name, such as "study.md"."""
-        return cls((ROOT / "docs" / name).read_text())
+        (file,) = ROOT.glob(f"docs/*/{name}")
+        return cls(file.read_text())
 
     def replacing(self, changes: Mapping[str, str]) -> Self:
         """Return the page with what a test must do differently. Each of these texts must be on the page."""

@@ -26,7 +26,7 @@ from hlf.osutil.ports import free_ports
 
 
 def secret_of(profile):
-    """Return the Secret that docs/kubernetes.md makes from an organisation's folder, without a guest's block."""
+    """Return the Secret that kubernetes.md makes from an organisation's folder, without a guest's block."""
     files = {name: profile / name for name in ("connection.json", "participant.json")}
     files |= {"cert.pem": next(profile.glob("msp/signcerts/*")), "priv_sk": next(profile.glob("msp/keystore/*"))}
     return {key: file.read_text() for key, file in files.items()}

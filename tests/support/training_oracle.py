@@ -5,8 +5,8 @@ vector: the first kernel and bias, then the second kernel and bias.
 
 References:
     McMahan et al. 2017 (FedAvg); Li et al. 2020 (FedProx); Hsu et al. 2019 (FedAvgM); Reddi et al. 2021, Algorithm 2.
-    Yin et al. 2018 (median, trimmed mean); Blanchard et al. 2017 (Krum), with the neighbours of docs/codec.md.
-    Karimireddy et al. 2020 (SCAFFOLD), with the differences that docs/models.md states.
+    Yin et al. 2018 (median, trimmed mean); Blanchard et al. 2017 (Krum), with the neighbours of codec.md.
+    Karimireddy et al. 2020 (SCAFFOLD), with the differences that docs/train/models.md states.
 """
 
 from __future__ import annotations
@@ -128,7 +128,7 @@ class Federation:
         return sent
 
     def _require_rounding(self, update: np.ndarray, rounded: np.ndarray, share: float) -> None:
-        """Check that each value is the nearest step above or below, as section 9 of docs/codec.md defines the steps."""
+        """Check that each value is the nearest step above or below, as section 9 of codec.md defines the steps."""
         unit, bound = 2.0 ** -self._task["quantisation"]["f"], self._task["quantisation"]["bound"]
         if self._task["bits"] == 8:
             step = unit * 2 ** max(0, math.ceil(math.log2(np.abs(update).max() / unit / 127)))

@@ -1,4 +1,4 @@
-"""Run commands under umask 022, and compare their sockets and files with docs/ports.md.
+"""Run commands under umask 022, and compare their sockets and files with docs/reference/ports.md.
 
 The machine is sampled five times a second, and whenever a program asks for it. A socket that lives between two samples
 is missed. So is such a file, unless Python deletes it, renames it or changes its mode: see watched/sitecustomize.py.
@@ -61,7 +61,11 @@ class Row(NamedTuple):
 
 
 def _read_table() -> Iterator[tuple[str, Row]]:
-    lines = [line for line in (SUPPORT.parents[1] / "docs/ports.md").read_text().splitlines() if line.startswith("|")]
+    lines = [
+        line
+        for line in (SUPPORT.parents[1] / "docs/reference/ports.md").read_text().splitlines()
+        if line.startswith("|")
+    ]
     for line in lines[2:]:
         name, address, _, gets = (cell.strip() for cell in line.split("|")[1:-1])
         if address:

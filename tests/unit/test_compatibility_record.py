@@ -77,7 +77,12 @@ def test_the_tests_on_docker_name_all_that_is_missing_in_one_line(tmp_path, monk
 def test_the_table_says_if_a_check_of_the_deployment_has_not_passed(other, said):
     checks = [{"outcome": "passed"}, {"outcome": other}]
 
-    assert said in compatibility.table({"runs": {}, "deployment": {"checks": checks}})
+    run = {"checks": checks, "fabric-fl": "1.2.0", "commit": "0123456789"}
+
+    table = compatibility.table({"runs": {}, "deployment": run})
+
+    assert said in table
+    assert "| Deployment | fabric-fl 1.2.0 at 01234567: " in table
 
 
 @pytest.mark.parametrize(
@@ -99,12 +104,12 @@ def test_junit_outcomes_are_distinguished(inside, record):
     }
 
 
-def test_the_readmes_table_is_what_the_record_gives():
+def test_the_pages_table_is_what_the_record_gives():
     record = json.loads(compatibility.RECORD.read_text())
-    readme = compatibility.README.read_text()
+    page = compatibility.PAGE.read_text()
 
-    assert compatibility.with_table(readme, compatibility.table(record)) == readme, (
-        "If the contract has changed, run `make test-fabric`, or `python tests/compatibility.py --readme` to say so."
+    assert compatibility.with_table(page, compatibility.table(record)) == page, (
+        "If the contract has changed, run `make test-fabric`, or `python tests/compatibility.py --page` to say so."
     )
 
 
@@ -167,7 +172,7 @@ def test_the_table_counts_skipped_checks_although_none_has_failed():
     assert "skipped" not in table(passed=3)
 
 
-def test_a_readme_without_marks_is_refused():
+def test_a_page_without_marks_is_refused():
     with pytest.raises(ValueError, match="no marks"):
         compatibility.with_table("# fabric-fl", "table")
 

@@ -102,7 +102,7 @@ def test_the_parts_accept_no_versions_below_those_that_are_tested(folder):
 
 
 def test_the_command_and_the_manual_have_every_extra():
-    rows = re.findall(r"^\| `(\w+)` \|", (ROOT / "docs" / "installing.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\| `(\w+)` \|", (ROOT / "docs/start/installing.md").read_text(), re.MULTILINE)
 
     assert set(EXTRAS) == set(rows) == set(project()["optional-dependencies"])
 

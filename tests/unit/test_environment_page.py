@@ -1,4 +1,4 @@
-"""docs/environment.md lists every environment variable that the code reads."""
+"""docs/reference/environment.md lists every environment variable that the code reads."""
 
 import re
 from pathlib import Path
@@ -8,7 +8,7 @@ import pytest
 pytestmark = pytest.mark.text
 
 ROOT = Path(__file__).parents[2]
-PAGE = (ROOT / "docs" / "environment.md").read_text()
+PAGE = (ROOT / "docs/reference/environment.md").read_text()
 READ = [
     r'environ(?:\.get\(|\.setdefault\(|\[|, |\) -> )"([A-Za-z_]+)"',
     r'_(?:flag|file|variable)\(environ, "([A-Z_]+)"\)',

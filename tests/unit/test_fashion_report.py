@@ -54,17 +54,20 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     assert "| PyTorch: fabric-fl, your own `fit` | 0.95 (≤ 0.9, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
     assert re.findall(r"\| ([\d.]+) \| 1.00 \|", pages["README.md"]) == ["0.75", "0.88", "0.88", "1.88", "0.95"]
     assert "differ from Flower's by up to 1.20 points" in pages["README.md"]
-    assert "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times" in pages["docs/measured.md"]
-    assert "`processes=2`, and Flower with 2 actors" in pages["docs/measured.md"]
-    assert "training, masked" not in pages["docs/measured.md"], "it was measured at another commit"
-    assert "| Keras: Flower's simulation | 80.0% | 80 s | 99 s | 1.2 GB |" in pages["docs/measured.md"]
-    assert "built-in training | 80.0% | 60 s (55 to 90) | 99 s | 1.2 GB |" in pages["docs/measured.md"]
-    assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measured.md"]
-    assert "With version 1.2, ten organisations" in pages["docs/models.md"]
-    assert "row reach 90.0%" in pages["docs/models.md"]
-    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/models.md"]
-    assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/models.md"]
-    assert "With two classes each, FedAdam was the best" in pages["docs/models.md"]
+    assert (
+        "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times"
+        in pages["docs/measurements/measured.md"]
+    )
+    assert "`processes=2`, and Flower with 2 actors" in pages["docs/measurements/measured.md"]
+    assert "training, masked" not in pages["docs/measurements/measured.md"], "it was measured at another commit"
+    assert "| Keras: Flower's simulation | 80.0% | 80 s | 99 s | 1.2 GB |" in pages["docs/measurements/measured.md"]
+    assert "built-in training | 80.0% | 60 s (55 to 90) | 99 s | 1.2 GB |" in pages["docs/measurements/measured.md"]
+    assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measurements/measured.md"]
+    assert "With version 1.2, ten organisations" in pages["docs/measurements/algorithms.md"]
+    assert "row reach 90.0%" in pages["docs/measurements/algorithms.md"]
+    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measurements/algorithms.md"]
+    assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/measurements/algorithms.md"]
+    assert "With two classes each, FedAdam was the best" in pages["docs/measurements/algorithms.md"]
     assert [path.name for path in tmp_path.glob("*.png")] == ["convergence.png"]
 
 
@@ -76,10 +79,10 @@ def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diver
 
     pages = report.blocks(saved)
 
-    assert "start with FedProx" in pages["docs/models.md"]
-    assert "batch_size: 64" in pages["docs/models.md"]
-    assert "5.0 points ahead of the worst.\n" in pages["docs/models.md"]
-    assert "two classes" not in pages["docs/models.md"]
+    assert "start with FedProx" in pages["docs/measurements/algorithms.md"]
+    assert "batch_size: 64" in pages["docs/measurements/algorithms.md"]
+    assert "5.0 points ahead of the worst.\n" in pages["docs/measurements/algorithms.md"]
+    assert "two classes" not in pages["docs/measurements/algorithms.md"]
 
 
 @pytest.mark.parametrize("name", ["flower", "flower-pytorch"])

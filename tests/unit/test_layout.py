@@ -197,7 +197,7 @@ def test_importing_the_sdk_or_asking_for_help_loads_nothing_heavy():
     assert heavy & set(loaded) == set()
 
 
-PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
 
 
 def headings(page):

@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 import fabric_fl as fl
+from fabric_fl.cli import docs
 from fabric_fl.cli.participant import participant
 from fabric_fl.cli.support.error_codes import codes
 from fabric_fl.learning import describe_mlp
@@ -41,7 +42,7 @@ def stated_defaults():
     dishonest = [WORDS[min(task["q"] - 1, len(task["validators"]) - task["q"])] for task in (few, many)]
     validators = WORDS[len(many["validators"])]
     return [
-        ("../README", f"by default {dishonest[0]} of three, or {dishonest[1]} of {validators}"),
+        ("README", f"by default {dishonest[0]} of three, or {dishonest[1]} of {validators}"),
         ("rounds", f"has `patience_s: {few['patience_s']}` on the ledger"),
         ("task-settings", f"norm is at most {rule['norm']} by default"),
         ("task-settings", f"`heaviest: {rule['heaviest']}` limits"),
@@ -73,7 +74,9 @@ def stated_defaults():
 
 
 def test_the_pages_state_the_defaults_of_the_code():
-    assert [(name, said) for name, said in stated_defaults() if said not in text_of(f"docs/{name}.md")] == []
+    files = docs.pages() | {"README": "README.md"}
+
+    assert [(name, said) for name, said in stated_defaults() if said not in text_of(files[name])] == []
 
 
 def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
@@ -85,23 +88,23 @@ def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
     assert rule_of(describe_mlp([4, 1]))["rule"] == "norm-bound"
     assert own["rule"] == "none"
     assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` has no fixed bound" in text_of(
-        "docs/task-settings.md"
+        "docs/reference/task-settings.md"
     )
     assert "with your own model, with noise or in an analysis, a liar can set every number" in text_of("README.md")
 
 
-def test_every_page_is_in_the_navigation_and_at_most_two_links_from_the_readme():
+def test_every_page_has_its_own_name_and_is_in_the_navigation_and_the_index():
     navigation = json.dumps(yaml.safe_load((ROOT / "manual/site.yml").read_text())["nav"])
-    pages = [page.name for page in (ROOT / "docs").glob("*.md")]
-    readme = (ROOT / "README.md").read_text()
-    first = [path for path in links.linked("README.md", readme) if re.fullmatch(r"docs/.*\.md", path)]
-    reached = {*first, *(target for path in first for target in links.linked(path, (ROOT / path).read_text()))}
+    paths = {page.relative_to(ROOT / "docs").as_posix() for page in ROOT.glob("docs/**/*.md")} - {"README.md"}
+    listed = set(links.linked("README.md", (ROOT / "docs/README.md").read_text()))
 
-    assert [name for name in pages if f'"{name}"' not in navigation or f"docs/{name}" not in reached] == []
+    assert [path for path in paths if f'"{path}"' not in navigation or path not in listed] == []
+    assert len(docs.pages()) == len(paths)
+    assert "](docs/README.md)" in text_of("README.md")
 
 
 def test_no_link_to_a_page_is_labelled_with_its_file_name():
-    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/*.md"), *ROOT.glob("bench/**/*.md"), *ROOT.glob("*/README.md")]
+    pages = [*ROOT.glob("*.md"), *ROOT.glob("docs/**/*.md"), *ROOT.glob("bench/**/*.md"), *ROOT.glob("*/README.md")]
 
     named = [(page.name, label) for page in pages for label in re.findall(r"\[(\S+\.md`?)\]\(", page.read_text())]
 
@@ -123,7 +126,7 @@ def test_the_reference_has_every_call_command_field_function_and_error():
 def test_links_of_the_repository_lead_to_pages_of_the_site():
     page = "[a](../README.md#limits) [`b`](../examples/task.yaml) [c](pay.md) [d](../x.py) `[e](../f)` [g](https://g.example)"
 
-    assert links.relinked("docs/api.md", page, left_out=["x.py"]) == (
+    assert links.relinked("docs/a.md", page, left_out=["x.py"]) == (
         "[a](index.md#limits) [`b`](files/examples/task.yaml.md) [c](pay.md) d `[e](../f)` [g](https://g.example)"
     )
     assert links.relinked("bench/pay/README.md", "![a](../../docs/pictures/a.png)") == "![a](../../../pictures/a.png)"

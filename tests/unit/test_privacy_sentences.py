@@ -76,9 +76,9 @@ def test_each_absolute_word_of_the_privacy_page_is_in_a_statement_with_a_test():
     def words(text):
         return " ".join(re.sub(r"[*`]", "", LINK.sub(r"\1", text)).split())
 
-    rest = words((TESTS.parent / "docs/privacy.md").read_text())
+    rest = words((TESTS.parent / "docs/train/privacy.md").read_text())
     for sentence, where, held in ROWS:
-        if "docs/privacy.md" in where and not held.startswith("a warning"):
+        if "docs/train/privacy.md" in where and not held.startswith("a warning"):
             rest = rest.replace(words(sentence), "")
     assert re.findall(r".{0,40}(?<!-)\b(?:never|no|none|only|everything)\b.{0,40}", rest, re.IGNORECASE) == []
 

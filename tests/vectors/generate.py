@@ -1,4 +1,4 @@
-"""Write the test vectors of docs/codec.md: `python tests/vectors/generate.py`.
+"""Write the test vectors of docs/specification/codec.md: `python tests/vectors/generate.py`.
 
 What comes out is what fabric_fl computes; tests/unit/aggregation/test_codec_vectors.py compares it with a second
 implementation.

@@ -1,4 +1,4 @@
-"""Choose the sentence that summarises an analysis's result, by the first rule of docs/results.md that applies."""
+"""Choose the sentence that summarises an analysis's result, by the first rule of results.md that applies."""
 
 from __future__ import annotations
 

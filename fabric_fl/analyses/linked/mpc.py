@@ -2,7 +2,7 @@
 
 A secret is the sum of four shares ("parts") modulo 2^64. Party i lacks share i and key i, so a mask derived from key i
 hides a message from that party only; such a mask is called a lock. Any two shares are held by the other two parties.
-Both send the message that follows from them, so a cheating party is noticed. docs/crossing-protocol.md has the details.
+Both send the message that follows from them, so a cheating party is noticed. crossing-protocol.md has the details.
 
 References:
     Dalskov, Escudero and Keller 2021, Fantastic Four: Honest-Majority Four-Party Secure Computation with Malicious
@@ -33,14 +33,14 @@ PAIRS = tuple(combinations(PARTIES, 2))
 
 
 def hashed(domain: str, *fields: str | int | bytes) -> bytes:
-    """Return the protocol's 32-byte, domain-separated hash of the fields (H in docs/codec.md)."""
+    """Return the protocol's 32-byte, domain-separated hash of the fields (H in docs/specification/codec.md)."""
     return bytes.fromhex(H(domain, *fields))
 
 
 def stream(key: bytes, label: str, shape: Shape) -> UInt64:
     """Return a pseudorandom uint64 array of the given shape, from AES-CTR keyed by a hash of `key` and `label`.
 
-    The specification, docs/crossing-protocol.md, writes this keystream as S(key, label).
+    The specification, docs/specification/crossing-protocol.md, writes this keystream as S(key, label).
     """
     cipher = Cipher(algorithms.AES(hashed("fl/cross/stream/v1", key, label)), modes.CTR(bytes(16))).encryptor()
     numbers = np.zeros(shape, "<u8")

@@ -23,7 +23,7 @@ _IDENTIFIER_HEADERS = {
     "first": r"(first|given)( ?names?)?|vor ?name|prénom|nombre",
     "born": r"(date of )?birth( ?(date|day))?|born|dob|geburts ?(datum|tag)|geboren( am)?",
 }
-"""Patterns for the headers of identifiers, by the names that docs/crossing.md uses for them."""
+"""Patterns for the headers of identifiers, by the names that docs/analyse/crossing.md uses for them."""
 _GROWTH_FACTOR = 1.2  # The table may grow by this factor until the task begins.
 
 

@@ -52,5 +52,5 @@ def test_recommended_quantisation_clips_nothing_and_loses_no_accuracy(exact: pre
     advised = precision.run(24, 64.0)
     assert advised.clipped == 0
     assert advised.accuracy == exact.accuracy
-    assert "**f = 24 and bound = 2^30**" in (ROOT / "docs" / "codec.md").read_text()
+    assert "**f = 24 and bound = 2^30**" in (ROOT / "docs/specification/codec.md").read_text()
     assert float(f"{exact.largest:.2f}") == pytest.approx(1.57, rel=0.05)

@@ -1,4 +1,4 @@
-"""The example of docs/own-studies.md, a package that adds a study, does what the page says."""
+"""The example of docs/extend/own-studies.md, a package that adds a study, does what the page says."""
 
 import re
 import subprocess
@@ -20,7 +20,7 @@ from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.learning.registry import CROSSED, KINDS, STUDIES, UNKNOWN, Kind, kind_of, part_of
 from fabric_fl.plugins import AddedKindError, load_plugin
 
-PAGE = (Path(__file__).parents[3] / "docs" / "own-studies.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/extend/own-studies.md").read_text()
 EXAMPLE = Path(__file__).parents[3] / "examples" / "fl-welch"
 FILES = dict(re.findall(r"```\w+\n# (\S+)\n(.*?)```", PAGE, re.DOTALL))
 SCHEMA = """

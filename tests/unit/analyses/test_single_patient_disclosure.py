@@ -1,7 +1,7 @@
 """What the totals for risks, curves, predictions and Table 1 reveal about one patient: each one, and all together.
 
 The readers here are stronger than a member of the network: they read one organisation's totals without masks, and they
-know how it rounds. The exact totals of a fit are not tested; docs/privacy-details.md says what those reveal.
+know how it rounds. The exact totals of a fit are not tested; docs/reference/privacy-details.md says what those reveal.
 """
 
 from dataclasses import replace

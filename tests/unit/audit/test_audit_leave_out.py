@@ -1,4 +1,4 @@
-"""A task's models rebuilt without one organisation, compared with the independent implementation of docs/codec.md."""
+"""A task's models rebuilt without one organisation, compared with the independent implementation of codec.md."""
 
 from __future__ import annotations
 

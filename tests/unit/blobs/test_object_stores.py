@@ -31,7 +31,7 @@ BLOB = b"a model"
 DIGEST = hashlib.sha256(BLOB).hexdigest()
 PLACE = f"/bucket/org1/{DIGEST}"
 ABSENT = "0" * 64
-PAGE = Path(__file__).parents[3] / "docs" / "profile.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/profile.md"
 
 
 @pytest.fixture(scope="module")

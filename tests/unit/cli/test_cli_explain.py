@@ -107,6 +107,6 @@ def test_the_list_has_each_page_once_below_its_part_of_the_manual():
     parts = [part.splitlines() for part in CliRunner().invoke(main, ["docs"]).stdout.split("\n\n")]
     names = {heading: [line.split()[0] for line in lines] for heading, *lines in parts}
 
-    assert list(names) == ["Tutorials:", "Guides:", "Explanations:", "Reference:"]
-    assert names["Guides:"][:3] == ["own-code", "recipes", "flower"]
+    assert list(names)[:3] == ["Start:", "Train:", "Operate:"]
+    assert names["Train:"][:3] == ["own-code", "recipes", "flower"]
     assert sorted(name for part in names.values() for name in part) == sorted(pages())

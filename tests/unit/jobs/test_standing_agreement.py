@@ -145,7 +145,7 @@ def test_an_error_names_the_file_the_line_and_the_cause(tmp_path, entry, said):
 
 
 def test_the_manuals_example_is_valid(tmp_path):
-    page = (Path(__file__).parents[3] / "docs" / "participant.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/operate/participant.md").read_text()
     (tmp_path / "a.yaml").write_text(page.partition("```yaml\n")[2].partition("```")[0])
     assert [bool(entry.privacy) for entry in load_assignments(tmp_path / "a.yaml")] == [True, True, False]
 

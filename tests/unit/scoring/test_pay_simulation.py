@@ -158,7 +158,7 @@ def test_the_comparison_pays_a_copier_little_and_reports_a_member_that_stops_wor
 @pytest.mark.text
 def test_the_figures_of_pay_md_are_those_of_the_comparison():
     measured = tables.PAGE.read_text()
-    page = (tables.PAGE.parents[2] / "docs" / "pay.md").read_text()
+    page = (tables.PAGE.parents[2] / "docs/train/pay.md").read_text()
     section = page.partition("## What `merit` pays")[2].partition("\n## ")[0]
     generated = measured.partition("<!-- shapley -->")[2].partition("<!-- /idling -->")[0]
 
@@ -169,7 +169,8 @@ def test_the_figures_of_pay_md_are_those_of_the_comparison():
 
 @pytest.mark.text
 @pytest.mark.parametrize(
-    ("part", "page"), [("sites", "pay.md"), ("lengthening", "pay.md"), ("rules", "task-settings.md")]
+    ("part", "page"),
+    [("sites", "train/pay.md"), ("lengthening", "train/pay.md"), ("rules", "reference/task-settings.md")],
 )
 def test_the_manual_has_rows_of_the_benchmarks_table(part, page):
     generated = tables.PAGE.read_text().partition(f"<!-- {part} -->")[2].partition(f"<!-- /{part} -->")[0]

@@ -1,4 +1,4 @@
-"""`fabric-fl task fields` and docs/task-settings.md describe every field, kind of model, server step and rule."""
+"""`fabric-fl task fields` and task-settings.md describe every field, kind of model, server step and rule."""
 
 import dataclasses
 import json
@@ -14,7 +14,7 @@ from fabric_fl.tasks.taskfields import FIELDS
 from fl_chaincode.records import Task
 from fl_chaincode.specification import RULES, STEPS
 
-PAGE = (Path(__file__).parents[3] / "docs" / "task-settings.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/reference/task-settings.md").read_text()
 
 
 def rows(heading):

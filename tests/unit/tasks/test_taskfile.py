@@ -19,7 +19,7 @@ from fabric_fl.tasks.taskfields import FIELDS, TaskField, with_defaults
 from fl_chaincode.canonical import encode
 from fl_chaincode.training.spec_parser import specification
 
-PAGE = Path(__file__).parents[3] / "docs" / "task-settings.md"
+PAGE = Path(__file__).parents[3] / "docs/reference/task-settings.md"
 TASK = """\
 schema: 1
 id: t1
@@ -187,7 +187,8 @@ def test_unknown_metric_is_rejected_with_the_list_of_known_ones(task_file):
 
 
 @pytest.mark.parametrize(
-    "lines", re.findall(r"^```yaml\n(.*?)^```$", PAGE.with_name("tasks.md").read_text(), re.MULTILINE | re.DOTALL)
+    "lines",
+    re.findall(r"^```yaml\n(.*?)^```$", (PAGE.parents[1] / "train/tasks.md").read_text(), re.MULTILINE | re.DOTALL),
 )
 def test_the_lines_that_the_guide_adds_to_a_task_file_are_accepted(task_file, lines):
     named = {line.partition(":")[0] for line in lines.splitlines()} | {"min_updates", "k"}

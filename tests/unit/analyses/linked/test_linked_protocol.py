@@ -1,4 +1,4 @@
-"""Every message of a linked analysis equals that of a slow program written from docs/crossing-protocol.md."""
+"""Every message of a linked analysis equals that of a slow program written from crossing-protocol.md."""
 
 from __future__ import annotations
 

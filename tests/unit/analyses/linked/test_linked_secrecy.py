@@ -1,4 +1,4 @@
-"""A party learns nothing from the messages except what docs/crossing-protocol.md lists.
+"""A party learns nothing from the messages except what docs/specification/crossing-protocol.md lists.
 
 A seat knows three of the four keys, and can read every blob. So each message is looked at without the keystreams that
 it can take off: what is left must be as random as the one keystream that it lacks.

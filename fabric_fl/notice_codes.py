@@ -54,7 +54,7 @@ MEANINGS = {
     "reveals much of its update.",
     "FL-WARN-KEPT-WEIGHT": "An organisation keeps its number of examples in all masked tasks for one purpose. "
     "Otherwise, the others could work out its update from several sums.",
-    "FL-WARN-EARLIER-TASKS": "The difference between two results can reveal the records in which they differ. The "
+    "FL-WARN-FEW-RECORDS": "A result can reveal rare records, and two results those in which they differ. The "
     "warning says which of your records take part, or what a result could reveal: see `fabric-fl docs "
     "privacy-details`.",
     "FL-WARN-FORGOTTEN-TASKS": "Your private folder does not know which records took part in earlier tasks, as after a "

@@ -58,6 +58,7 @@ def coded(code: str, *texts: str) -> tuple[Notice, ...]:
 class WarningError(FabricFLError):
     """A filter has made a warning an error. It has the warning's code."""
 
+    code = "FL-FILTER-ERROR"
     remedy = f"Correct the cause, or remove the code from `filter_warnings` or {VARIABLE}."
 
 

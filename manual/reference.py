@@ -10,6 +10,7 @@ from pathlib import Path
 
 import click
 
+from fabric_fl import Participant
 from fabric_fl.cli import main
 from fabric_fl.cli.support.error_codes import Explanation, explanations
 from fabric_fl.learning.registry import KINDS
@@ -20,6 +21,8 @@ from manual.text import block, escaped, page, table
 Pages = Iterator[tuple[str, str]]
 """The text of each page, after its path below reference/."""
 
+_UNLISTED = ("worth", "results", "keep_pace_with", "await_task")
+"""Members of `Participant` that released programs may use, but new ones do not need."""
 _FURTHER_NAMES = {
     "results": (
         "Scores and history",
@@ -61,10 +64,20 @@ def pages(docs: Path) -> dict[str, str]:
 def _python(guide: str) -> Pages:
     """Yield a page for each module in the guide's table of public names. mkdocstrings fills in each `:::` line."""
     for module, names in re.findall(r"^\| `(fabric_fl[\w.]*)` \| (.*) \|$", guide, re.MULTILINE):
-        calls = [f"::: {module}.{name}" for name in re.findall(r"`(\w+)`", names)]
+        calls = [
+            f"::: {module}.{name}" + (_participant_options(guide) if name == "Participant" else "")
+            for name in re.findall(r"`(\w+)`", names)
+        ]
         yield f"python/{module}.md", page([f"# {escaped(module)}", *calls])
     for name, (title, *paths) in _FURTHER_NAMES.items():
         yield f"python/{name}.md", page([f"# {title}", *(f"::: {path}" for path in paths)])
+
+
+def _participant_options(guide: str) -> str:
+    """Return the options of mkdocstrings that list the guide's main calls before the other members."""
+    main_calls = re.findall(r"^\| \[?`me\.(\w+)\(", guide, re.MULTILINE)
+    others = [name for name in vars(Participant) if not name.startswith("_") and name not in _UNLISTED]
+    return f"\n    options:\n      members: [{', '.join(dict.fromkeys((*main_calls, *others)))}]"
 
 
 def _commands() -> Pages:

@@ -16,12 +16,11 @@ FILE = WHOLE_JOBS
 _CONVERGENCE = "convergence.png"
 
 _HEADLINE = """\
-Ten organisations train on Fashion-MNIST, on two cores. fabric-fl verifies and scores every round, on devnet unless a
-row says otherwise. Flower's simulation does the same training without that."""
+Ten organisations train on Fashion-MNIST, on two cores, with version {}. Only fabric-fl verifies and scores the rounds;
+it uses devnet, or Fabric where a row says so."""
 _WORKERS = """\
-The time ratios vary by about 10% between runs.
-fabric-fl's worker processes have [settings](bench/README.md#whole-jobs-on-fashion-mnist) that speed up Keras, and that
-Flower's lack. [Measured](docs/measurements/measured.md) has the times and the method."""
+Times vary by about 10%, and fabric-fl was tuned on the Keras job.
+[Measured](docs/measurements/measured.md) has the method and the command."""
 _JOB = """\
 ## Whole jobs
 
@@ -30,7 +29,8 @@ them unless they are masked. It runs on devnet, unless a row says otherwise."""
 _JOBS = {
     "Keras": """\
 - **With Keras,** they train a small convolutional network for 20 rounds, as in
-  [`examples/fashion.py`](../../examples/fashion.py). fabric-fl was tuned on this job.""",
+  [`examples/fashion.py`](../../examples/fashion.py). fabric-fl was tuned on this job, and its worker processes have
+  [settings](../../bench/README.md#whole-jobs-on-fashion-mnist) that speed up Keras, which Flower's lack.""",
     "PyTorch": f"""\
 - **With PyTorch,** they train a larger one for {PYTORCH_ROUNDS} rounds, with loaders, batch normalisation, dropout and
   Adam. The script is not tuned, but profiling it led to general improvements in fabric-fl's worker processes.""",
@@ -40,6 +40,7 @@ All runs of a job get the same cores, split, first weights and settings. Each or
 The simulations measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs.
 Accuracy is that on the 10,000 test images. A run is timed from the start of its program to its last model, with the
 peak memory of all its processes. Rows with a range ran three times, in turns, and show medians."""
+_SOURCE = "Measured with version {version}, at commit {commit!s:.8}, by `python -m bench.fashion targets`."
 _ALGORITHMS = """\
 With version {}, ten organisations trained a small convolutional network on Fashion-MNIST with plain SGD, for one epoch
 in each round, in [one run for each algorithm](../../bench/README.md#algorithms-for-uneven-organisations). The figures
@@ -61,12 +62,13 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
     readme, measured, models = [], [], []
-    if headline := summary.headline(saved):
-        readme = [_HEADLINE, f"{headline} {_WORKERS}"]
     if runs := summary.compared(saved):
+        _, conditions = next(iter(runs.values()))
+        if headline := summary.headline(saved):
+            readme = [_HEADLINE.format(conditions["version"]), f"{headline}\n{_WORKERS}"]
         jobs = "\n".join(dict.fromkeys(_JOBS[run.library] for run, _ in runs.values()))
         measured = [_JOB, jobs, summary.comparison(saved), f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip()]
-        measured += [summary.fabric_beside_devnet(saved), summary.over_seeds(saved)]
+        measured += [summary.fabric_beside_devnet(saved), summary.over_seeds(saved), _SOURCE.format(**conditions)]
     if summary.has_convergence(saved):
         picture = f"![Accuracy by round of each algorithm](../pictures/{_CONVERGENCE})"
         versions = sorted({saved[run.key]["version"] for run in CONVERGENCE if run.key in saved})

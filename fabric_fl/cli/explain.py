@@ -27,7 +27,7 @@ def explain(code: str | None, out: Output) -> None:
     from fabric_fl.cli.support.error_codes import codes, explanation
 
     known = codes()
-    wanted = "FL-" + (code or "").strip(" :").upper().replace("_", "-").removeprefix("FL-")
+    wanted = "FL-" + (code or "").strip(" :[]").upper().replace("_", "-").removeprefix("FL-")
     if wanted in known:
         explained = explanation(wanted)
         out.text(_format_explanation(explained), dataclasses.asdict(explained))

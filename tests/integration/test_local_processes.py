@@ -174,6 +174,15 @@ def test_seeds_stay_secret(network):
     assert network["North"].logged["seed"] == training_seed(record.lot, 1, "Org1MSP") % 2**31
 
 
+def test_a_filter_for_warnings_applies_in_workers_that_already_run(network, monkeypatch):
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "")
+    network["North"].create_task("filtered", fl.weights_of(LINE), rounds=1, training={"steps": 2})
+    fl.filter_warnings("error", "FL-WARN-STEPS")
+
+    with pytest.raises(fl.FabricFLError, match=r"^FL-WARN-STEPS"):
+        network.train("filtered", DATA, **own_code())
+
+
 def test_errors_warnings_and_logs_reach_the_user_and_the_task_continues(network, caplog):
     def careless(_model, _job):
         warnings.warn("deprecated", FutureWarning, stacklevel=1)

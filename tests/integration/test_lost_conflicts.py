@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 from devnet_tasks import ORGANISATIONS, Tasks, three_organisations
+from logged import warning_texts
 
 from fabric_fl.jobs.retry import LedgerOutage
 from fabric_fl.ledger import transport
@@ -67,7 +68,7 @@ def test_a_call_warns_once_if_one_organisation_causes_more_than_a_few(tasks, int
     interfere(conflicts)
     with caplog.at_level(logging.WARNING):
         assert tasks.ledgers["Org1MSP"].abort("t", 1).status == "aborted"
-    assert [*map(without_transaction, caplog.messages)] == warnings
+    assert [*map(without_transaction, warning_texts(caplog))] == warnings
 
 
 def test_an_organisation_that_only_ends_rounds_is_not_named(tasks, monkeypatch, caplog):
@@ -84,7 +85,7 @@ def test_an_organisation_that_only_ends_rounds_is_not_named(tasks, monkeypatch, 
     monkeypatch.setattr(transport, "Backoff", NineRetries)
     with caplog.at_level(logging.WARNING):
         tasks.ledgers["Org1MSP"].elect("t", 0, ["Org1MSP"], 1)
-    assert (tasks.ledgers["Org1MSP"].head("t").round, caplog.messages) == (9, [])
+    assert (tasks.ledgers["Org1MSP"].head("t").round, warning_texts(caplog)) == (9, [])
 
 
 def test_a_job_that_waits_for_the_ledger_says_whose_writes_it_waits_for(tasks, interfere):

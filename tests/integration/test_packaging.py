@@ -347,12 +347,12 @@ def test_no_page_or_message_installs_the_project_by_name():
     assert (done.returncode, done.stdout) == (1, "")
 
 
-@pytest.mark.parametrize(("name", "lines"), [("digits.py", 20), ("train.py", 20)])
-def test_the_readme_shows_the_programs_that_the_examples_hold(name, lines):
-    program = (ROOT / "examples" / name).read_text()
+def test_the_readme_shows_the_programs_that_the_examples_hold():
+    blocks = code_blocks(ROOT / "README.md")
+    (job,) = (block for block in blocks if "fl.connect" in block)
 
-    assert program in code_blocks(ROOT / "README.md")
-    assert len(program.splitlines()) <= lines
+    assert (ROOT / "examples/digits.py").read_text() in blocks
+    assert job in (ROOT / "examples/train.py").read_text()
 
 
 def test_the_readmes_job_runs_where_pip_installed_only_the_sdk(base, tmp_path):

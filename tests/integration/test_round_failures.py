@@ -128,7 +128,9 @@ def test_a_trainer_whose_declaration_was_revoked_before_is_warned(
     consortium.run()
     warned = [record.getMessage() for record in caplog.records if "valid declaration" in record.getMessage()]
     remedy = "`fabric-fl participant declare sepsis --data FILE`"
-    assert warned == [f"Org3MSP has no valid declaration for sepsis and is not selected: {remedy}"]
+    assert warned == [
+        f"Org3MSP has no valid declaration for sepsis and is not selected: {remedy} [FL-WARN-NOT-DECLARED]"
+    ]
     assert ledger.model(TASK, 1).included == (ORG1, ORG2)
 
 

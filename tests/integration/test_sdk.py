@@ -67,7 +67,7 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     assert network["South"].evaluate(result.committed)["accuracy"] > 0.8
     warnings = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
     assert [warning.partition(":")[0] for warning in warnings] == ["first is not masked"]
-    assert warnings[0].endswith("add `masking=True`.")
+    assert warnings[0].endswith("add `masking=True`. [FL-WARN-NOT-MASKED]")
 
     caplog.clear()
     assert network["North"].create_task("first", MODEL, rounds=3, budget=900) == task

@@ -4,6 +4,7 @@ import gc
 
 import numpy as np
 import pytest
+from logged import warning_texts
 from tff_tasks import data, keras_model, task_of
 
 from fabric_fl.learning import DataError, TFFTrainer, describe_keras_model
@@ -37,7 +38,7 @@ def test_batches_from_a_file_give_the_bits_of_tensors_in_memory(folder, descript
     update = streamed.train(task, description.initial, 5)
     streamed.train(task, description.initial, 6)
     assert update.delta.flat().tobytes() == expected.delta.flat().tobytes()
-    assert [message for message in caplog.messages if "quarter" in message] == [
+    assert [message for message in warning_texts(caplog) if "quarter" in message] == [
         "the data take more than a quarter of the memory: batches are read when they are needed"
     ]
     assert streamed.evaluate(task, description.initial) == whole.evaluate(task, description.initial)

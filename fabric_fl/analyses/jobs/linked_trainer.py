@@ -148,7 +148,7 @@ class LinkedTrainer:
             choice = studies.choose(study, read, least)
             studies.begin(study, task.id, read.take(choice.taken), least, compare=False)
         for notice in filter(None, (choice.why, *studies.subgroup_warnings(study, read.take(choice.taken)))):
-            warn(logger, "FL-WARN-EARLIER-TASKS", notice)
+            warn(logger, "FL-WARN-FEW-RECORDS", notice)
         return records.take(choice.taken)
 
     def _require_same(self, task: TrainingTask, holder_input: HolderInput) -> None:

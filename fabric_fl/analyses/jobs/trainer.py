@@ -151,7 +151,7 @@ class SumsTrainer:
             part.patients.remember(self._private)
         for sentence in part.notices:
             if sentence not in self._logged_notices:
-                warn(logger, "FL-WARN-EARLIER-TASKS", sentence)
+                warn(logger, "FL-WARN-FEW-RECORDS", sentence)
         self._logged_notices.update(part.notices)
         self._read = (task, part)
         return part

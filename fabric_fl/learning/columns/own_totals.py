@@ -98,7 +98,7 @@ class OwnTotals(NoData):
                 text = json.dumps({"data": self._digest, "totals": totals})
                 write_atomically(self._file, text, mode=PRIVATE, durable=True)
                 for notice in notices:
-                    self._notify(Notice("FL-WARN-EARLIER-TASKS", notice))
+                    self._notify(Notice("FL-WARN-FEW-RECORDS", notice))
         return list(_stored(self._file).values())
 
     @cached_property

@@ -4,6 +4,7 @@ from decimal import Decimal
 
 import numpy as np
 import pytest
+from logged import warning_texts
 
 from fabric_fl.data import read_schema
 from fabric_fl.learning import DataError, NumpyTrainer, TrainingTask, describe_mlp
@@ -120,4 +121,4 @@ def test_table_warnings_are_logged_when_the_table_is_read(tmp_path, caplog):
     )
     (tmp_path / "patients.csv").write_text("creatinine,dead\n" + "0.6,no\n1.4,yes\n" * 10)
     OwnTable(tmp_path / "patients.csv").parts(read_schema(tmp_path / "schema.yaml"))
-    assert caplog.messages == ["creatinine: rounding makes 20 of 20 values 1; add `decimals: 1` in the schema"]
+    assert warning_texts(caplog) == ["creatinine: rounding makes 20 of 20 values 1; add `decimals: 1` in the schema"]

@@ -7,6 +7,7 @@ from itertools import chain, combinations
 import numpy as np
 import pandas as pd
 import pytest
+from logged import warning_texts
 from ownstudies import Organisation
 from soaking import times
 from specifications import specification
@@ -49,7 +50,7 @@ def people(count, seed=1):
 
 
 def told(caplog):
-    messages = [message for message in caplog.messages if "are analysed" in message or "correct" in message]
+    messages = [message for message in warning_texts(caplog) if "are analysed" in message or "correct" in message]
     caplog.clear()
     return messages
 

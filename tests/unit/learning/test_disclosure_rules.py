@@ -4,6 +4,7 @@ import numpy as np
 import pandas as pd
 import pytest
 from hospitals import Hospitals, at_each
+from logged import warning_texts
 from ownstudies import Organisation
 
 from fabric_fl.learning import DataError
@@ -37,7 +38,7 @@ def test_unique_patients_cause_a_warning_before_joining(tmp_path, caplog):
     hospital = Organisation(tmp_path, SCHEMA)
     study = hospital.task("risk", "logistic", columns=["age", *MARKS])
     hospital.trainer(people())._records(study)
-    assert caplog.messages == [
+    assert warning_texts(caplog) == [
         "2 of your patients are unique in their combination of smoker, diabetes and dialysis. "
         "A reader of the ledger can find that out, and perhaps their age."
     ]
@@ -95,7 +96,7 @@ def test_rare_values_among_new_patients_cause_a_warning(tmp_path, caplog):
     hospital.send(table[:45], hospital.task("spring", "logistic", columns=["age", "smoker"]))
     caplog.clear()
     hospital.send(table, hospital.task("autumn", "logistic", columns=["age", "smoker"]))
-    assert caplog.messages[-1] == (
+    assert warning_texts(caplog)[-1] == (
         "Only one or two of your 15 new patients have smoker: yes. Comparing this analysis with spring can reveal "
         "more about them."
     )

@@ -3,6 +3,7 @@
 import numpy as np
 import pandas as pd
 import pytest
+from logged import warning_texts
 from ownstudies import Organisation
 
 from fabric_fl.data import DataSpec
@@ -46,7 +47,9 @@ def test_new_examples_are_excluded_until_there_are_ten(tmp_path, examples, caplo
     x, y = examples
     assert train(tmp_path, "monday", NumpyTrainer((x[:150], y[:150]))) == 150
     assert train(tmp_path, "tuesday", NumpyTrainer((x[:151], y[:151]))) == 150
-    assert caplog.messages == ["150 of 151 records take part. 1 new record waits until there are ten, to protect them."]
+    assert warning_texts(caplog) == [
+        "150 of 151 records take part. 1 new record waits until there are ten, to protect them."
+    ]
     assert train(tmp_path, "friday", NumpyTrainer((x[:160], y[:160]))) == 160
 
 

@@ -57,7 +57,7 @@ def test_the_creator_is_warned_if_an_older_job_would_train_epochs_instead_of_sto
     with network_in_memory(tmp_path, notices) as network:
         for task, (model, masking) in (cases | {"own": (fl.weights_of(WEIGHTS), True)}).items():
             network["North"].create_task(task, model, training={"steps": 2}, masking=masking)
-            warned.append(" ".join([*notices, caplog.text]).count("ignores `steps`"))
+            warned.append(caplog.text.count("ignores `steps`"))
 
     assert warned == [1, 1, 1]
 

@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from logged import warning_texts
 
 from fabric_fl.data import TableError, read_schema
 from fabric_fl.data.formats.packing import pack_table
@@ -70,7 +71,7 @@ def test_at_least_one_group_is_held_out_and_one_is_trained_on(schema, visits):
 def test_patients_in_a_separate_holdout_are_not_trained_on(schema, visits, caplog):
     trained, kept = OwnTable(visits(range(30)), visits(range(25, 40))).records(schema)
     assert ages(trained, kept) == [{str(age) for age in range(25)}, {str(age) for age in range(25, 40)}]
-    assert caplog.messages == [
+    assert warning_texts(caplog) == [
         "patient: 50 records are not trained on, because the holdout has others with the same value"
     ]
 
@@ -78,7 +79,7 @@ def test_patients_in_a_separate_holdout_are_not_trained_on(schema, visits, caplo
 def test_holdout_with_only_cases_causes_a_warning(tmp_path, schema, visits, caplog):
     (tmp_path / "cases.csv").write_text("patient,age,pressure,sick\n" + "A,1,2,yes\n" * 12)
     OwnTable(visits(range(30)), tmp_path / "cases.csv").records(schema)
-    assert caplog.messages == ["the holdout: sick: all 12 records say yes. Were only the cases exported?"]
+    assert warning_texts(caplog) == ["the holdout: sick: all 12 records say yes. Were only the cases exported?"]
 
 
 def test_records_without_a_patient_id_are_held_out_individually(tmp_path, schema):

@@ -5,6 +5,7 @@ import logging
 
 import numpy as np
 import pytest
+from logged import warning_texts
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, Tensors
@@ -140,9 +141,7 @@ def test_an_action_that_a_log_lacks_is_named_once(caplog):
     with caplog.at_level(logging.WARNING):
         trainer.check(*rule())
         trainer.check(*rule())
-    assert [record.getMessage() for record in caplog.records] == [
-        "the log never took go, so the value of that action is a guess here"
-    ]
+    assert warning_texts(caplog) == ["the log never took go, so the value of that action is a guess here"]
 
 
 def test_policy_task_runs_from_its_file_to_a_decision(tmp_path):

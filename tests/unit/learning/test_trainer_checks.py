@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import numpy as np
 import pytest
+from logged import warning_texts
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
 from fabric_fl.learning import DataError, TrainerError, TrainingTask, TrainResult
@@ -127,7 +128,7 @@ def test_odd_metrics_before_the_first_round_cause_only_warnings(caplog):
     with caplog.at_level(logging.WARNING):
         for answer in ({"accuracy": 97.4}, {"loss": 3.5, "recall.2": 0.4}, without, unfit):
             check_trainer_outputs(Own(answer), TASK, MODEL, compares=False)
-    assert [record.getMessage() for record in caplog.records] == [
+    assert warning_texts(caplog) == [
         "Own.evaluate returns no loss, so the quality of the models cannot be shown",
         "Own.evaluate returns accuracy 97.4, which others read as a share: return it between 0 and 1",
         "Own.evaluate fails before the first round, and is called again after it: AttributeError('not trained yet')",

@@ -12,7 +12,7 @@ from fabric_fl import FabricFLError, weights_of
 from fabric_fl.aggregation import encode
 from fabric_fl.learning import describe_mlp
 from fabric_fl.tasks.continuation import next_task
-from fabric_fl.tasks.notices import large_model_notice, task_notices
+from fabric_fl.tasks.notices import large_model_notice, quickest_settings, task_notices
 from fabric_fl.tasks.taskfields import with_defaults
 from fabric_fl.tasks.taskfile import read_task_file
 from fl_chaincode.specification import MaskingSpec
@@ -174,18 +174,19 @@ def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
     large = replace(small, model=replace(small.model, size=320 * 10**6))
 
     assert large_model_notice(small) == ""
-    assert task_notices(large)[-1] == (
+    assert task_notices(large)[-2:] == (
         "The model of tune has 320 MB as float32. In addition to its model, its training and two copies of its largest "
         "array, a trainer needs up to 1.16 GB of memory, or 1.48 GB if it also scores. In each round, up to 640 MB are "
         "fetched from a trainer's store, and a validator downloads up to 640 MB and stores 1.92 GB, which makes 9.6 GB "
-        "within the horizon (`horizon_rounds` is 5). With `bits` set to 8, a round would wait for 162 MB on one line "
-        "instead of 640 MB, if lines are equally fast in both directions."
+        "within the horizon (`horizon_rounds` is 5).",
+        "With `bits` set to 8, a round would wait for 162 MB on one line "
+        "instead of 640 MB, if lines are equally fast in both directions.",
     )
     narrow = large_model_notice(replace(large, bits=8, validators=("Org9MSP",)))
     assert (
         "81.2 MB are fetched from a trainer's store, and a validator downloads up to 244 MB and stores 1.2 GB" in narrow
     )
-    assert "`bits`" not in narrow
+    assert "`bits`" not in quickest_settings(replace(large, bits=8))
     assert "or more if it also scores" in large_model_notice(replace(large, masking=MaskingSpec(1)))
     assert "scores" not in large_model_notice(replace(large, scoring=replace(large.scoring, rule="none")))
 
@@ -218,7 +219,7 @@ def test_the_creator_of_a_large_model_learns_the_quickest_settings_for_its_membe
         "k": count,
     }
 
-    assert advice in large_model_notice(replace(task, **fields | changes))
+    assert advice in quickest_settings(replace(task, **fields | changes))
 
 
 def test_the_advice_removes_no_validator_and_counts_the_servers_state(network):
@@ -229,10 +230,10 @@ def test_the_advice_removes_no_validator_and_counts_the_servers_state(network):
 
     def masked(count):
         fields = {"trainers": members[:count], "validators": members[:7], "k": count}
-        return large_model_notice(replace(task, masking=MaskingSpec(1), **fields))
+        return quickest_settings(replace(task, masking=MaskingSpec(1), **fields))
 
     for validators in (("Org9MSP",), members[:7]):
-        assert "`validators`" not in large_model_notice(replace(task, validators=validators))
+        assert "`validators`" not in quickest_settings(replace(task, validators=validators))
     assert "16, a round would wait for 5.28 GB on one line instead of 6.4 GB" in masked(20)
     assert "16 and all eight trainers as `validators`, a round would wait for 1.12 GB" in masked(8)
     assert masked(8).endswith("and no trainer is a guest.")

@@ -1,0 +1,152 @@
+"""Every warning of the SDK has a code, by which a user silences it or makes it an error."""
+
+import logging
+import pickle
+import re
+from pathlib import Path
+from typing import get_args
+
+import numpy as np
+import pytest
+from click.testing import CliRunner
+from network_in_memory import NAMES, network_in_memory
+
+import fabric_fl as fl
+from fabric_fl.cli import main
+from fabric_fl.notice_codes import MEANINGS
+from fabric_fl.notices import VARIABLE
+from fabric_fl.reporting.problems.problem import Kind
+from fl_chaincode.training import spec_parser
+
+PACKAGE = Path(fl.__file__).parent
+SERVICES = ("cli/", "web/", "network/", "jobs/standing/", "devices/service.py", "listening.py")
+WEIGHTS = [np.float32([0.5, 1])]
+MODEL = fl.weights_of(WEIGHTS)
+DATA = {name: (np.eye(2), np.ones(2)) for name in NAMES}
+pytestmark = pytest.mark.usefixtures("no_filters")
+
+
+@pytest.fixture
+def no_filters(monkeypatch):
+    monkeypatch.setenv(VARIABLE, "")
+
+
+@pytest.fixture
+def notices():
+    return []
+
+
+@pytest.fixture
+def network(tmp_path, notices):
+    with network_in_memory(tmp_path, notices) as started:
+        yield started
+
+
+def fit(model, job):
+    return [model[0] + 0.01 * job.data[1]]
+
+
+def in_per_cent(_model, _data):
+    return {"loss": 1.0, "accuracy": 90.0}
+
+
+def train(network, **options):
+    return network.train("t", DATA, model=WEIGHTS, **{"fit": fit, "evaluate": in_per_cent, "holdout": DATA} | options)
+
+
+def test_the_log_gets_all_warnings_with_codes_and_a_callback_what_it_always_got(network, notices, caplog):
+    network["North"].create_task("t", MODEL, rounds=1)
+    train(network)
+
+    assert {record.code for record in caplog.records} == {"FL-WARN-NOT-MASKED", "FL-WARN-METRIC"}
+    assert all(record.message.endswith(f" [{record.code}]") for record in caplog.records)
+    (warning,) = (notice for notice in notices if notice.code != "FL-NOTE-WAITING")
+    assert warning.endswith("add `masking=True`.")
+    assert pickle.loads(pickle.dumps(warning)).code == "FL-WARN-NOT-MASKED"
+
+
+def test_without_logging_nothing_is_printed_beside_a_callback(network, notices, monkeypatch, capsys):
+    monkeypatch.setattr(logging.root, "handlers", [])
+    network["North"].create_task("t", MODEL)
+
+    assert (len(notices), capsys.readouterr().err) == (1, "")
+
+
+def test_one_line_silences_one_warning(network, notices, caplog):
+    fl.filter_warnings("ignore", "FL-WARN-NOT-MASKED")
+    network["North"].create_task("t", MODEL, rounds=5, budget=3)
+
+    assert [each.code for each in (*notices, *caplog.records)] == ["FL-WARN-SMALL-REWARDS"] * 2
+
+
+@pytest.mark.parametrize("code", ["NOT-MASKED", "SMALL-REWARDS", "DIRECTION", "OLD-CONTRACT"])
+def test_an_error_comes_before_the_task_is_created_and_paid_for(network, monkeypatch, code):
+    if code == "OLD-CONTRACT":
+        monkeypatch.setattr(spec_parser, "GUARD_RULE", 1)
+    fl.filter_warnings("error", f"FL-WARN-{code}")
+
+    with pytest.raises(fl.FabricFLError, match=f"^FL-WARN-{code}: "):
+        network["North"].create_task("t", MODEL, rounds=5, budget=3, stop={"metric": "shine", "patience": 2})
+
+    assert (network["North"].ledger.tasks(), network["North"].balance()) == ((), 100_000)
+
+
+@pytest.mark.parametrize(
+    ("code", "options"),
+    [
+        ("METRIC", {}),
+        ("NO-SCORES", {"holdout": None}),
+        ("LEFT-OUT", {"fit": {"North": fit, "South": fit, "East": lambda model, _: [model[0] + 7]}}),
+    ],
+)
+def test_an_error_stops_the_job_and_the_same_call_continues_without_the_filter(network, code, options):
+    network["North"].create_task("t", MODEL, rounds=2, min_updates=3)
+    fl.filter_warnings("error", f"FL-WARN-{code}")
+    with pytest.raises(fl.FabricFLError, match=f"^FL-WARN-{code}: "):
+        train(network, **options)
+
+    fl.filter_warnings("default", f"FL-WARN-{code}")
+    assert train(network, **options).number == 2
+
+
+def test_a_warning_of_the_fabric_client_gets_a_code_and_can_be_silenced(caplog):
+    logging.getLogger("hlf.profile").warning("continuing without: %s", "100% of a peer")
+    fl.filter_warnings("ignore", "FL-WARN-PROFILE")
+    logging.getLogger("hlf.profile").warning("again")
+
+    assert caplog.messages == ["continuing without: 100% of a peer [FL-WARN-PROFILE]"]
+
+
+@pytest.mark.parametrize(
+    ("action", "code", "cause"),
+    [
+        ("ignore", "FL-WARN-UNMASKED", "try FL-WARN-NOT-MASKED"),
+        ("hide", "FL-WARN-NOT-MASKED", "begins with ignore, error or default"),
+        ("error", "FL-NOTE-WAITING", "cannot be an error"),
+    ],
+)
+def test_a_wrong_filter_is_rejected_at_once(monkeypatch, tmp_path, action, code, cause):
+    with pytest.raises(fl.FabricFLError, match=cause):
+        fl.filter_warnings(action, code)
+    monkeypatch.setenv(VARIABLE, f"{action}:{code}")
+    with pytest.raises(fl.FabricFLError, match=cause):
+        network_in_memory(tmp_path, [])
+
+
+def test_explain_has_the_longer_advice_and_the_line_that_silences():
+    text = " ".join(CliRunner().invoke(main, ["explain", "[FL-WARN-LEFT-OUT]"]).output.split())
+
+    assert "`guard=False`" in text
+    assert 'fl.filter_warnings("ignore",' in text
+
+
+@pytest.mark.text
+def test_only_services_log_warnings_without_a_code_and_the_table_has_exactly_the_codes_in_use():
+    sources = {path.relative_to(PACKAGE).as_posix(): path.read_text() for path in PACKAGE.rglob("*.py")}
+    del sources["notice_codes.py"]
+    uncoded = [name for name, text in sources.items() if re.search(r"log\w*\.warning\b|warnings\.warn\(", text)]
+    used = {code for text in sources.values() for code in re.findall(r'"(FL-(?:WARN|NOTE)-[A-Z-]+)"', text)}
+    problems = {f"FL-WARN-{kind.upper()}" for kinds in get_args(Kind) for kind in get_args(kinds)}
+
+    assert [name for name in uncoded if not name.startswith(SERVICES)] == []
+    assert used | problems | {"FL-NOTE-WAITING"} == set(MEANINGS)

@@ -154,7 +154,7 @@ def test_16_bits_drown_an_array_that_moves_far_less_than_the_others_but_not_one_
 
     told = [notice for notice in NOTICES if "of calm, rounding changes" in notice]
     assert len(told) == 3
-    assert all(re.match(r"In round 2 of calm, rounding changes your update of slow by \d+%\. ", each) for each in told)
+    assert all(re.match(r"In round 2 of calm, rounding changes your update of slow by \d+%, ", each) for each in told)
 
 
 def test_a_model_with_more_than_ten_thousand_tensors_trains(network):

@@ -13,7 +13,6 @@ import click
 from fabric_fl.cli import main
 from fabric_fl.cli.support.error_codes import Explanation, explanations
 from fabric_fl.learning.registry import KINDS
-from fabric_fl.tasks.taskfields import FIELDS
 from fl_chaincode.reference import render
 from manual.text import block, escaped, page, table
 
@@ -51,7 +50,7 @@ def pages(docs: Path) -> dict[str, str]:
     parts = (
         _python((docs / "reference/api.md").read_text("utf-8")),
         _commands(),
-        _task_fields(),
+        _model_fields(),
         _contract(),
         _errors(),
     )
@@ -105,22 +104,13 @@ def _command(context: click.Context, level: str) -> Iterator[str]:
     yield table(("option", "meaning"), ((f"`{names}`", meaning) for names, meaning in records if meaning))
 
 
-def _task_fields() -> Pages:
-    rows = (
-        (f"`{name}`", field.meaning, field.default_text().removeprefix("Default: ")) for name, field in FIELDS.items()
-    )
-    parts = [
-        "# Task fields",
-        "These are the fields of a [task file](../train/tasks.md), and the arguments of "
-        "[`create_task`](api.md#create-a-task), which has three other defaults.",
-        table(("field", "meaning", "default"), rows),
-        "## Fields under `model`",
-    ]
+def _model_fields() -> Pages:
+    parts = ["# Fields under `model`", "[Settings of a task](task-settings.md#fields) has the other fields."]
     for name, kind in KINDS.items():
         if kind.describe:
             fields = table(("field", "meaning"), ((f"`{field}`", text) for field, text in kind.fields.items()))
-            parts += [f"### kind: {name}", fields or "This kind has no fields."]
-    yield "task-fields.md", page(parts)
+            parts += [f"## kind: {name}", fields or "This kind has no fields."]
+    yield "model-fields.md", page(parts)
 
 
 def _contract() -> Pages:

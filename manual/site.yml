@@ -60,15 +60,22 @@ nav:
       - train/models.md
       - train/tasks.md
       - train/study.md
+      - train/early-stopping.md
+      - train/non-iid.md
+      - train/gpus.md
+      - train/large-models.md
       - train/privacy.md
-      - train/pay.md
+      - train/secure-aggregation.md
+      - train/differential-privacy.md
+      - train/poisoning.md
       - train/guard.md
       - train/mistakes.md
-      - train/large-models.md
+      - train/pay.md
       - train/common-errors.md
   - Operate:
       - operate/participant.md
       - operate/operations.md
+      - operate/upgrading.md
       - operate/market.md
       - operate/approvals.md
       - operate/web-interface.md
@@ -101,14 +108,21 @@ nav:
       - reference/warnings.md
       - reference/task-settings.md
       - reference/own-code-rules.md
+      - reference/models-rules.md
+      - reference/tff-rules.md
       - reference/flower-rules.md
+      - reference/study-rules.md
+      - reference/scoring.md
+      - reference/problems.md
+      - reference/timeouts.md
+      - reference/transfers.md
       - reference/privacy-details.md
       - reference/profile.md
       - reference/ports.md
       - reference/devnet.md
       - reference/environment.md
       - reference/glossary.md
-      - reference/task-fields.md
+      - reference/model-fields.md
       - Python: reference/python
       - Commands: reference/commands
       - Errors: reference/errors
@@ -116,7 +130,13 @@ nav:
       - files/CHANGELOG.md
   - Measurements:
       - measurements/measured.md
+      - measurements/large-models-measured.md
       - measurements/algorithms.md
+      - measurements/robustness.md
+      - measurements/pay-measured.md
+      - measurements/problems-measured.md
+      - measurements/privacy-measured.md
+      - measurements/operations-measured.md
   - Specification:
       - specification/protocol.md
       - specification/codec.md

@@ -1,5 +1,7 @@
 """A guide of the manual begins with a complete example, which prints what the page shows."""
 
+import re
+
 import pytest
 from fabric_programs import needs_fabric
 from guides import GUIDES, follow_example
@@ -28,7 +30,6 @@ MARKS = {"operations": needs_fabric, "browser": LONG, "crossing": LONG, "decisio
 BY_CHANCE = {
     "browser": r"no difference|\d+% better",
     "devices": "just now",
-    "mistakes": r"Model \d|its loss is .*(?=The usual causes)",
     "operations": r"\d+ s",
     "tasks": r"(Clinic \d(, )?){3}|\d/2|≈[\d.]+",
 }
@@ -49,7 +50,7 @@ def test_the_example_prints_what_the_guide_shows(guide, tmp_path):
 @pytest.mark.parametrize(("guide", "test"), RUN_ELSEWHERE.items())
 def test_each_other_guide_shows_output_and_has_a_test(guide, test):
     assert "\n```text\n" in Page.read(f"{guide}.md").text
-    assert f'"{guide}' in (ROOT / "tests" / test).read_text()
+    assert re.search(rf'["/]{guide}(\.md)?"', (ROOT / "tests" / test).read_text())
 
 
 @pytest.mark.text
@@ -57,8 +58,8 @@ def test_each_other_guide_shows_output_and_has_a_test(guide, test):
     ("page", "name"),
     [
         ("own-code", "own_loop.py"),
-        ("own-code", "flower_client.py"),
-        ("own-code", "own_private.py"),
+        ("own-code-rules", "flower_client.py"),
+        ("differential-privacy", "own_private.py"),
         ("flower", "flower_script.py"),
     ],
 )

@@ -88,8 +88,8 @@ def profile(site: Company) -> Path:
 
 
 def printed(command: str) -> str:
-    """Return the line of operations.md that has this command, with a folder of the site as the backup's disk."""
-    page = (TESTS.parent / "docs/operate/operations.md").read_text()
+    """Return the manual's line that has this command, with a folder of the site as the backup's disk."""
+    page = "".join((TESTS.parent / f"docs/operate/{name}.md").read_text() for name in ("operations", "upgrading"))
     return re.findall(rf"^fabric-fl {command}.*$", page, re.MULTILINE)[0].replace("/mnt/", "$HOME/")
 
 

@@ -386,5 +386,5 @@ def test_the_example_with_noise_runs(capsys):
     runpy.run_path(str(EXAMPLES / "own_private.py"))
 
     checked, _, accuracy = capsys.readouterr().out.rpartition("accuracy on other patients:")
-    assert f"```text\n{checked}accuracy" in (EXAMPLES.parent / "docs/train/own-code.md").read_text()
+    assert f"```text\n{checked}accuracy" in (EXAMPLES.parent / "docs/train/differential-privacy.md").read_text()
     assert (checked.startswith("Replacing or removing"), float(accuracy) > 0.8) == (True, True)

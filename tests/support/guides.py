@@ -13,13 +13,16 @@ OWN_SET_UP = {"audit", "companies", "docker", "existing-channel", "kubernetes", 
 """Guides whose commands need more than an empty folder, such as a running network, other machines or a cluster."""
 
 TESTED_ELSEWHERE = {"custom-trainers", "study"}
-WITHOUT_EXAMPLE = {"architecture", "large-models", "pay", "privacy", "results"}
+ONE_SETTING = {"gpus", "large-models", "non-iid", "pay", "poisoning", "secure-aggregation"}
+"""Guides that show only the lines to change in a program."""
+
+WITHOUT_EXAMPLE = {"architecture", "privacy", "results", "upgrading"}
 
 GUIDES = [
     name
     for part in ("Train", "Operate", "Audit", "Analyse", "Extend")
     for name in contents()[part]
-    if name not in OWN_SET_UP | TESTED_ELSEWHERE | WITHOUT_EXAMPLE
+    if name not in OWN_SET_UP | TESTED_ELSEWHERE | ONE_SETTING | WITHOUT_EXAMPLE
 ]
 
 

@@ -221,7 +221,8 @@ def test_every_heading_to_which_a_page_links_is_there(page):
 def test_every_file_that_a_page_names_is_there(page):
     text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
     links = [page.parent / link for link in re.findall(r"\]\((?!https?:|#)([^)#]+)", text)]
-    named = re.findall(r"`((?:chaincode|device|fabric_fl|hlf|tests|docs|network|examples|demo|bench)/[\w./*-]+)", text)
+    named = re.findall(rf"`((?:deploy|{'|'.join(OURS)})/[\w./*-]+)", text)
+    named += [f"chaincode/fl_chaincode/**/{name}.py" for name in re.findall(r"\[`(\w+)`\](?!\()", text)]
 
     missing = [str(path) for path in links if not path.exists()]
     missing += [name for name in named if not any(ROOT.glob(name.rstrip("/")))]

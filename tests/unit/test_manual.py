@@ -19,6 +19,7 @@ from fabric_fl.tasks.dp_calibration import DELTA
 from fabric_fl.tasks.taskfields import FIELDS, with_defaults
 from fl_chaincode.reference import describe
 from manual import links, reference
+from manual.fields import PAGE, updated_page
 from manual.text import block, escaped, with_columns_marked
 
 pytestmark = pytest.mark.text
@@ -43,7 +44,8 @@ def stated_defaults():
     validators = WORDS[len(many["validators"])]
     return [
         ("README", f"by default {dishonest[0]} of three, or {dishonest[1]} of {validators}"),
-        ("rounds", f"has `patience_s: {few['patience_s']}` on the ledger"),
+        ("early-stopping", f"`rounds`, by default {few['rounds']},"),
+        ("timeouts", f"has `patience_s: {few['patience_s']}` on the ledger"),
         ("task-settings", f"norm is at most {rule['norm']} by default"),
         ("task-settings", f"`heaviest: {rule['heaviest']}` limits"),
         (
@@ -63,10 +65,10 @@ def stated_defaults():
         ("verification", f"at most {WORDS[rule['heaviest']]} times the median"),
         ("pay", f"At most {WORDS[many['k']]} trainers are selected"),
         ("pay", f"At most {validators} trainers are validators"),
-        ("pay", f"**`{few['scoring']['rule']}`** applies if a task file has no `scoring`"),
+        ("scoring", f"**`{few['scoring']['rule']}`** applies if a task file has no `scoring`"),
         ("companies", f"at most {validators} trainers validate a task. Any {WORDS[many['q']]} of them"),
-        ("models", f"models (default: {task_of(3, training={'decay': '0.5'})['training']['decay_every']})"),
-        ("privacy-details", f"| `epsilon`, `delta` | \N{EN DASH}, {DELTA} |"),
+        ("non-iid", f"models (default: {task_of(3, training={'decay': '0.5'})['training']['decay_every']})"),
+        ("differential-privacy", f"| `epsilon`, `delta` | \N{EN DASH}, {DELTA} |"),
         ("devices", f"when {devices['enough']}% of the machines"),
         ("devices", f"After {devices['within']} seconds"),
         ("devices", f"never fewer than {WORDS[devices['least']]} (`--least`)"),
@@ -120,7 +122,16 @@ def test_the_reference_has_every_call_command_field_function_and_error():
     assert {f"## participant {name}" for name in participant.commands} <= lines
     assert {f"### {name}:{each['name']}" for name, part in contracts for each in part["transactions"]} <= lines
     assert {f"## {code}" for code in codes()} <= lines
-    assert all(f"| `{name}` |" in pages["reference/task-fields.md"] for name in FIELDS)
+    assert all(f"| `{name}` |" in PAGE.read_text() for name in FIELDS)
+    assert PAGE.read_text() == updated_page(), "run `python -m manual.fields`"
+
+
+def test_the_changelog_names_each_released_commit():
+    changelog = text_of("CHANGELOG.md")
+    commits = [file.parent.name for file in ROOT.glob("tests/released/*/inventory.json")]
+
+    assert commits
+    assert [commit for commit in commits if f"`{commit}" not in changelog] == []
 
 
 def test_links_of_the_repository_lead_to_pages_of_the_site():

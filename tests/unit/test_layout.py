@@ -230,6 +230,16 @@ def test_every_file_that_a_page_names_is_there(page):
     assert missing == []
 
 
+@pytest.mark.text
+@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/extend/architecture.md"])
+def test_every_source_file_that_a_page_names_without_its_whole_path_is_there(page):
+    files = [file.as_posix() for folder in (*OURS, "deploy") for file in (ROOT / folder).rglob("*.py")]
+    named = re.findall(r"`([\w/]+\.py)`", (ROOT / page).read_text())
+
+    assert named
+    assert [name for name in named if not any(file.endswith(f"/{name}") for file in files)] == []
+
+
 def test_every_name_that_tests_and_benchmarks_import_exists():
     """Many of them run only with Fabric's binaries, and would reveal a moved name much later."""
     for folder in ("tests", "bench", "demo", "examples"):

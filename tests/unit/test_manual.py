@@ -92,7 +92,7 @@ def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
     assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` has no fixed bound" in text_of(
         "docs/reference/task-settings.md"
     )
-    assert "with your own model, with noise or in an analysis, a liar can set every number" in text_of("README.md")
+    assert "own model, with noise or in an analysis, a liar can set every number" in text_of("docs/train/poisoning.md")
 
 
 def test_every_page_has_its_own_name_and_is_in_the_navigation_and_the_index():

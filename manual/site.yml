@@ -132,7 +132,6 @@ nav:
       - measurements/measured.md
       - measurements/large-models-measured.md
       - measurements/algorithms.md
-      - measurements/robustness.md
       - measurements/pay-measured.md
       - measurements/problems-measured.md
       - measurements/privacy-measured.md

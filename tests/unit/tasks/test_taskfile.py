@@ -203,7 +203,7 @@ def test_examples_in_the_page_of_settings_are_accepted(task_file):
     draft = read_task_file(task_file(*lines, **{OLD_SERVER: "", "min_updates: 1\n": "", "k: 1\n": "", **THREE}))
     made = specification("task", encode(draft.spec).decode())
     assert (made.metrics, made.worst, made.stop.target) == (("auc", "recall.each"), 3, 950_000)
-    assert (made.server.step, made.aggregation.rule, made.min_updates) == ("fedadam", "krum", 3)
+    assert (made.server.step, made.aggregation.rule, made.min_updates) == ("fedadam", "trimmed-mean", 3)
     assert not draft.notes
 
 

@@ -31,6 +31,9 @@ seven or more rounds.
 | model | a verified round | TensorFlow Federated's simulation |
 |--:|--:|--:|
 {rows}"""
+_SOURCE = """\
+These costs were measured with version {version}, at commit {commit:.8}, by `python -m bench rounds` and by commands
+such as `python -m bench.many devnet 100`."""
 
 
 def part_name(engine: str, count: int, block_ms: int) -> str:
@@ -50,6 +53,8 @@ def text(parts: Mapping[str, Any], commit: str) -> str:
         notes = {size: results[f"round / TFF round, {size} MB"]["note"] for size in (0.1, 1, 10, 100)}
         rows = ("| {} MB | {} | {} |".format(size, *re.findall(r"\d+ ms", note)) for size, note in notes.items())
         sections.append(_BY_SIZE.format(rows="\n".join(rows)))
+    if sections:
+        sections.append(_SOURCE.format(**next(iter(parts.values()))))
     return "\n\n".join(sections)
 
 

@@ -82,7 +82,7 @@ MEANINGS = {
     # Your data
     "FL-WARN-UNSCALED": "Training works best if features and targets are about 1 in size. All organisations must scale "
     "them by the same numbers, such as those of `column_statistics`.",
-    "FL-WARN-TABLE": "A table may not have been read as you intend. `fabric-fl data check` shows how it is read.",
+    "FL-WARN-TABLE": "A table may not have been read as you intend. `fabric-fl data check FILE` shows how it is read.",
     "FL-WARN-COLUMN-NAMES": "Without a schema, a model takes columns by position, whatever their names.",
     "FL-WARN-CLASSES": "Your data have another number of classes than the model, so their numbers may mean other "
     "classes than elsewhere.",

@@ -68,10 +68,12 @@ def test_the_manual_shows_the_cost_of_rounds_of_one_commit():
         name, figures = costs.part_name(*network), zip(costs.FIGURES, (6.04, 4.5, 18, 1.25), strict=True)
         parts[name] = {
             "commit": commit,
+            "version": "0.9.0",
             "results": [{"name": f"{name}: {of}", "value": value} for of, value in figures],
         }
 
-    assert costs.text(parts, "a").splitlines()[-3:] == [
+    assert "with version 0.9.0, at commit a," in costs.text(parts, "a")
+    assert costs.text(parts, "a").splitlines()[-6:-3] == [
         "|---|--:|--:|--:|--:|--:|--:|",
         "| devnet | 100 | 6.0 s | 4.5 s | 45 ms | 18 | 1.25 |",
         "| Hyperledger Fabric, batch timeout of 2 s | 10 | 6.0 s | 4.5 s | 450 ms | 18 | 1.25 |",

@@ -102,6 +102,7 @@ MEANINGS = {
     "FL-WARN-EVALUATE-FAILS": "Your evaluation has raised an error where the job can go on without it. Try it on your "
     "held-out records.",
     "FL-WARN-NO-EFFECT": "An option or setting does not apply to this kind of training, and is ignored.",
+    "FL-WARN-OWN-OPTIMIZER": "With your own code, the task's optimizer applies only if your `fit` reads it from `job`.",
     "FL-WARN-CALLBACKS": "Each round is a new call of Keras's `fit`, so a callback cannot end the task.",
     "FL-WARN-LOSS": "The model's last layer does not suit its loss, so it learns slowly or not at all.",
     "FL-WARN-JOB-DATA": "Your `fit` does not read `job.data`, so it may train on held-out records, or on the same ones "

@@ -59,7 +59,9 @@ class WarningError(FabricFLError):
     """A filter has made a warning an error. It has the warning's code."""
 
     code = "FL-FILTER-ERROR"
-    remedy = f"Correct the cause, or remove the code from `filter_warnings` or {VARIABLE}."
+    remedy = (
+        f"Correct the cause. If that cannot be done any more, remove the code from `filter_warnings` or {VARIABLE}."
+    )
 
 
 class WarningFilterError(FabricFLError):

@@ -98,7 +98,7 @@ def draft_of(model: Any, arguments: Mapping[str, Any], fetch: Fetch | None = Non
     has_own_code = described is not None and kind_of(described.kind).own_code
     if has_own_code and any(arguments.get(name) is not None for name in ("optimizer", "learning_rate")):
         text = "`optimizer` and `learning_rate` reach your `fit` in `job`. A compiled Keras model keeps its own."
-        notes.append(Notice("FL-WARN-NO-EFFECT", text))
+        notes.append(Notice("FL-WARN-OWN-OPTIMIZER", text))
     if "config" in fields:  # Unlike other decimals, its numbers keep all their digits.
         from fabric_fl.learning.task_config import config_text
 

@@ -12,11 +12,11 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
-from fabric_fl.notices import Channel, Notice, Notify, coded, unfiltered
+from fabric_fl.notices import Channel, Notice, Notify, coded, current_filters, unfiltered
 from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.first_model import first_model_warning
 from fabric_fl.tasks.masking_check import require_no_exposed_update
-from fabric_fl.tasks.notices import task_notices
+from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.registration_check import require_enough_registered
 from fabric_fl.tasks.resolve import resolve, with_msp_ids, with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
@@ -49,8 +49,7 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     if draft.request is not None and "data" in draft.spec:
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
-    with suppress(FLError):  # The contract says what is wrong with such a task.
-        unfiltered(task_notices(task_of(draft.spec, None)))  # A warning that is an error must prevent the task.
+    _require_no_filtered_warning(draft)
     for notice in unfiltered(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial))):
         notify(notice)
     # The model is stored first, so that it is available as soon as the task can be read.
@@ -64,6 +63,13 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     for notice in notices:
         notify(Notice(notice.code, named(notice, names)))
     return created
+
+
+def _require_no_filtered_warning(draft: TaskDraft) -> None:
+    """Raise WarningError if the task would get a warning that a filter makes an error."""
+    if current_filters():
+        with suppress(FLError):  # The contract says what is wrong with such a task.
+            unfiltered((*task_notices(task_of(draft.spec, None)), *unmasked_notices(draft.spec)))
 
 
 def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[Notice]:
@@ -92,6 +98,7 @@ def checked_draft(
     """
     draft = resolve(ledger, draft)
     require_enough_registered(ledger, draft.spec)
+    _require_no_filtered_warning(draft)
     require_funds(ledger, msp_id, draft)
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     if SITE_COLUMN not in waived(accept):

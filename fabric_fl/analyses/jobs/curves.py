@@ -9,7 +9,7 @@ from fabric_fl.analyses.questions.curves_task import curves_task
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext, RunOptions
 from fabric_fl.jobs.workflow import JoinDeadline, run
-from fabric_fl.notices import Notice
+from fabric_fl.notices import Notice, WarningError
 from fl_chaincode.records import Task
 
 
@@ -27,6 +27,8 @@ def take_part_in_curves(member: OrganisationContext, task: Task, choices: RunOpt
                 curves.id,
                 replace(choices, stop=JoinDeadline(member.ledger, curves, choices.stop), progress=None),
             )
+    except WarningError:
+        raise
     except FabricFLError as error:  # The main result is not affected.
         member.notify(
             Notice(

@@ -117,7 +117,7 @@ class DivergenceCheck:
         except LedgerRefused as refusal:  # for example, the creator's certificate lacks the coordinator role
             warn(
                 logger,
-                "FL-WARN-MODEL-REJECTED",
+                "FL-WARN-STUCK",
                 "%s cannot ask for the end of %s: %s",
                 self._context.msp_id,
                 self._context.task.id,

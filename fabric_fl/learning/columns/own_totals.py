@@ -89,6 +89,8 @@ class OwnTotals(NoData):
         with self._guard.locked():
             if not self._file.exists():
                 read, taken, filled, notices = self._choose()
+                for notice in notices:  # Before anything is stored, because a filter may make one an error.
+                    self._notify(Notice("FL-WARN-FEW-RECORDS", notice))
                 values = np.where(filled, self._columns.values[taken], np.nan)
                 columns = zip(self._keys, exact_totals(values), uncommon_counts(values), strict=True)
                 totals = {key: (*sums, uncommon) for key, sums, uncommon in columns}
@@ -97,8 +99,6 @@ class OwnTotals(NoData):
                 self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
                 text = json.dumps({"data": self._digest, "totals": totals})
                 write_atomically(self._file, text, mode=PRIVATE, durable=True)
-                for notice in notices:
-                    self._notify(Notice("FL-WARN-FEW-RECORDS", notice))
         return list(_stored(self._file).values())
 
     @cached_property

@@ -106,7 +106,7 @@ class ExampleFilter:
             why = choice.why_of_arrays if self._table is None else choice.why
             again, notice = choice.taken, f"{choice.taken.sum():,} of {len(read):,} records take part. {why}"
             if why and notice != self._last_notice:
-                warn(logger, "FL-WARN-FEW-RECORDS", notice)
+                warn(logger, "FL-WARN-EXCLUDED-RECORDS", notice)
                 self._last_notice = notice
         self._name, self._read = name, read.take(again)
         return again

@@ -38,7 +38,6 @@ class Evidence:
         accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
         overlong_here: In a task without a guard, the overlong updates that a job has measured itself: their lengths in
             per cent of the usual one, by round and sender.
-            Validators publish this with their scores, and add it in their own jobs at once.
     """
 
     def __init__(self, ledger: FLLedger, task: Task) -> None:

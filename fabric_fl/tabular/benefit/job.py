@@ -49,7 +49,7 @@ def benefit(member: OrganisationContext, task: str, stop: threading.Event | None
                     )
                 )
         if notice := prepare(member.private, benefit_task, predictions, held):
-            member.notify(Notice("FL-NOTE-BENEFIT", notice))
+            member.notify(Notice("FL-WARN-WITHHELD-METRICS", notice))
     model = run(member, benefit_task.id, RunOptions(JoinDeadline(member.ledger, benefit_task, stop), progress=False))
     if not model.number:
         return ""

@@ -16,6 +16,7 @@ from fabric_fl.cli import main
 from fabric_fl.notice_codes import MEANINGS
 from fabric_fl.notices import VARIABLE
 from fabric_fl.reporting.problems.problem import Kind
+from fabric_fl.workspace import actions
 from fl_chaincode.training import spec_parser
 
 PACKAGE = Path(fl.__file__).parent
@@ -107,6 +108,15 @@ def test_an_error_stops_the_job_and_the_same_call_continues_without_the_filter(n
 
     fl.filter_warnings("default", f"FL-WARN-{code}")
     assert train(network, **options).number == 2
+
+
+def test_a_task_that_continues_a_plain_one_is_rejected_too(network):
+    network["North"].create_task("t", MODEL, rounds=1)
+    train(network)
+    fl.filter_warnings("error", "FL-WARN-NOT-MASKED")
+
+    with pytest.raises(fl.FabricFLError, match="t-2 is not masked"):
+        actions.continue_task(network["North"]._member, "t", "t-2")
 
 
 def test_a_warning_of_the_fabric_client_gets_a_code_and_can_be_silenced(caplog):

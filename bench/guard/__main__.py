@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from concurrent.futures import Executor
 from pathlib import Path
 
-from bench.guard import tables
+from bench.guard import liar, tables
 from bench.report_page import run_parts
 
 SEED, PRETRAINED_SEED = 5000, 7
@@ -26,6 +26,7 @@ if __name__ == "__main__":
             "mistakes": lambda processes, heart: tables.faulty_table(processes, SEED, heart),
             "honest": lambda processes, heart: tables.honest_table(processes, SEED, heart),
             "returns": lambda processes, heart: tables.return_table(processes, SEED, heart),
+            "liar": lambda processes, heart: liar.section(processes, SEED, heart),
             "pretrained": _pretrained,
         },
         on_request=["pretrained"],

@@ -44,11 +44,18 @@ class Rounds:
     """
 
     def __init__(
-        self, first: Weights, folder: Path, *, has_guard: bool, server: Mapping[str, Any] | None, steps: int | None
+        self,
+        first: Weights,
+        folder: Path,
+        *,
+        has_guard: bool,
+        server: Mapping[str, Any] | None,
+        steps: int | None,
+        rule: Mapping[str, Any],
     ) -> None:
         blob = ModelBlob(Tensors.in_order(first.items()))
         model = {"kind": "torch", "architecture": "{}"}
-        given = {"trainers": [], "model": model, "aggregation": dict(NO_RULE), "server": dict(server or {})}
+        given = {"trainers": [], "model": model, "aggregation": dict(rule), "server": dict(server or {})}
         spec = with_defaults(given) | {"config": with_steps(None, steps)}
         self._spec = with_guard(spec, encode(blob), None if has_guard else False)
         self._folder, self._number = folder, 0
@@ -105,9 +112,14 @@ class Rounds:
 
 @contextmanager
 def task(
-    first: Weights, *, has_guard: bool, server: Mapping[str, Any] | None = None, steps: int | None = None
+    first: Weights,
+    *,
+    has_guard: bool,
+    server: Mapping[str, Any] | None = None,
+    steps: int | None = None,
+    rule: Mapping[str, Any] = NO_RULE,
 ) -> Iterator[Rounds]:
     """Yield the rounds of a new task, and remove its files afterwards."""
     logging.getLogger("fabric_fl.aggregation.quantisation").setLevel(logging.ERROR)  # Mistakes are clipped often.
     with scratch_folder() as folder:
-        yield Rounds(first, Path(folder), has_guard=has_guard, server=server, steps=steps)
+        yield Rounds(first, Path(folder), has_guard=has_guard, server=server, steps=steps, rule=rule)

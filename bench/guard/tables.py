@@ -123,7 +123,7 @@ class Faulty(NamedTuple):
     lost_without_guard: float
 
 
-class _Simulation:
+class Simulation:
     """Runs a case's task, each time with the same records, first model and batches."""
 
     def __init__(self, case: Case) -> None:
@@ -135,27 +135,32 @@ class _Simulation:
         else:
             self._members, self._test = members.divide(case.data, setting.division, case.count, random)
         self._habits = [setting.habits(random) for _ in self._members]
-        self._first = self._new_weights(random)
+        self.first = self._new_weights(random)
         if setting.is_pretrained:
             pooled = Examples(*map(np.concatenate, zip(*self._members[1:], strict=True)))
-            self._first = network.train(self._first, pooled, random, _PRETRAINING)
+            self.first = network.train(self.first, pooled, random, _PRETRAINING)
         self.odd = "0" if setting.division == "sole" else str(len(self._members) - 1)
 
     def run(self, mistakes: Mapping[int, str], *, has_guard: bool, rounds: int = ROUNDS) -> Rounds:
         """Run the task, in which the member `odd` makes these mistakes, or is `absent`, by the round's number."""
         setting = self._setting
-        with task(self._first, has_guard=has_guard, server={"step": setting.server}, steps=setting.steps) as made:
+        with task(self.first, has_guard=has_guard, server={"step": setting.server}, steps=setting.steps) as made:
             for number in range(1, rounds + 1):
-                trained = {}
-                for member, data in enumerate(self._members):
-                    own = mistakes.get(number, "") if str(member) == self.odd else ""
-                    if own != "absent":
-                        examples = self._habits[member].examples(len(data.y))
-                        trained[str(member)] = self._train(made.weights, member, number, own), examples
-                made.add(trained)
+                made.add(self.train_all(made.weights, number, mistakes.get(number, "")))
             return made
 
+    def train_all(self, start: Weights, number: int, mistake: str = "") -> dict[str, tuple[Weights, int]]:
+        """Return each member's trained weights and number of examples in a round, with any mistake of `odd`."""
+        trained = {}
+        for member, data in enumerate(self._members):
+            own = mistake if str(member) == self.odd else ""
+            if own != "absent":
+                examples = self._habits[member].examples(len(data.y))
+                trained[str(member)] = self._train(start, member, number, own), examples
+        return trained
+
     def points(self, made: Rounds) -> float:
+        """Return the newest model's points on the test records."""
         return network.points(made.weights, self._test)
 
     def _train(self, start: Weights, member: int, number: int, mistake: str) -> Weights:
@@ -179,7 +184,7 @@ class _Simulation:
 
 def honest(case: Case) -> Honest:
     """Run a task without a mistake with the guard and, unless all updates counted, without it."""
-    simulation = _Simulation(case)
+    simulation = Simulation(case)
     guarded = simulation.run({}, has_guard=True)
     plain = simulation.run({}, has_guard=False) if guarded.has_left_out else guarded
     lost = max(0.0, simulation.points(plain) - simulation.points(guarded))
@@ -188,7 +193,7 @@ def honest(case: Case) -> Honest:
 
 def faulty(case: Case, mistake: str) -> Faulty:
     """Run a task with a mistake, with the guard and without it, and the task without that member."""
-    simulation, during = _Simulation(case), [ROUNDS] if mistake == "last" else range(1, ROUNDS + 1)
+    simulation, during = Simulation(case), [ROUNDS] if mistake == "last" else range(1, ROUNDS + 1)
     oracle = simulation.points(simulation.run(dict.fromkeys(during, "absent"), has_guard=False))
     guarded = simulation.run(mistakes := dict.fromkeys(during, mistake), has_guard=True)
     plain = simulation.run(mistakes, has_guard=False) if guarded.has_left_out else guarded
@@ -201,7 +206,7 @@ def corrected(case: Case) -> tuple[bool, bool] | None:
 
     The result is None if its tenfold updates were not left out.
     """
-    simulation, wrong = _Simulation(case), dict.fromkeys(_WRONG, "tenfold")
+    simulation, wrong = Simulation(case), dict.fromkeys(_WRONG, "tenfold")
     *_, before, at_once = simulation.run(wrong, has_guard=True, rounds=_WRONG.stop).found
     if simulation.odd not in before.suspects:
         return None
@@ -209,7 +214,8 @@ def corrected(case: Case) -> tuple[bool, bool] | None:
     return simulation.odd not in at_once.suspects, simulation.odd not in later.suspects
 
 
-def _cases(setting: Setting, seeds: Sequence[int], heart: Path | None) -> list[Case]:
+def cases(setting: Setting, seeds: Sequence[int], heart: Path | None) -> list[Case]:
+    """Return a setting's tasks: one for each data set, number of members and seed."""
     if setting.division.endswith("hospitals"):  # Their number is fixed, so `count` only varies the seed.
         return [
             Case(name, setting, count, seed, heart) for name, count, seed in product(sites.names(heart), COUNTS, seeds)
@@ -219,7 +225,7 @@ def _cases(setting: Setting, seeds: Sequence[int], heart: Path | None) -> list[C
 
 def honest_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
     """Yield the lines of a table of what the guard does to honest tasks."""
-    running = {name: processes.map(honest, _cases(each, [seed, seed + 1], heart)) for name, each in HONEST.items()}
+    running = {name: processes.map(honest, cases(each, [seed, seed + 1], heart)) for name, each in HONEST.items()}
     columns: Mapping[str, Callable[[Sequence[Honest]], object]] = {
         "tasks": len,
         "leave a member out": lambda tasks: sum(each.has_left_out for each in tasks),
@@ -227,14 +233,14 @@ def honest_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
         "most points lost": lambda tasks: f"{max(each.lost for each in tasks):.1f}",
         "have a notice": lambda tasks: sum(each.is_reported for each in tasks),
     }
-    yield from _table("all members are honest", {name: list(tasks) for name, tasks in running.items()}, columns)
+    yield from table("all members are honest", {name: list(tasks) for name, tasks in running.items()}, columns)
 
 
 def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
     """Yield the lines of a table of what one member's mistake costs."""
     running = defaultdict(list)
     for row, (name, (mistake, setting)) in enumerate(MISTAKES.items()):
-        running[name] += [processes.submit(faulty, case, mistake) for case in _cases(setting, [seed + row], heart)]
+        running[name] += [processes.submit(faulty, case, mistake) for case in cases(setting, [seed + row], heart)]
     rows = {name: [job.result() for job in jobs] for name, jobs in running.items()}
     columns: Mapping[str, Callable[[Sequence[Faulty]], object]] = {
         "tasks": len,
@@ -244,7 +250,7 @@ def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
         "with the guard ": lambda tasks: f"{fmean(each.lost for each in tasks):.1f}",
         "have a notice": lambda tasks: sum(each.is_overlong for each in tasks),
     }
-    yield from _table("one member has", rows, columns)
+    yield from table("one member has", rows, columns)
     overlong = [each for row in rows.values() for each in row if each.is_overlong]
     within = sum(each.lost <= 1 for each in overlong)
     yield from (
@@ -255,16 +261,17 @@ def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
 
 def return_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
     """Yield the lines of a table of how often a member that was left out returns after its correction."""
-    running = {name: processes.map(corrected, _cases(HONEST[name], [seed], heart)) for name in _CORRECTED}
+    running = {name: processes.map(corrected, cases(HONEST[name], [seed], heart)) for name in _CORRECTED}
     columns: Mapping[str, Callable[[Sequence[tuple[bool, bool]]], object]] = {
         "members left out": len,
         f"return in round {_WRONG.stop}": lambda tasks: sum(at_once for at_once, _ in tasks),
         f"after {len(_AWAY)} rounds away": lambda tasks: sum(later for _, later in tasks),
     }
-    yield from _table("data", {name: list(filter(None, tasks)) for name, tasks in running.items()}, columns)
+    yield from table("data", {name: list(filter(None, tasks)) for name, tasks in running.items()}, columns)
 
 
-def _table(title: str, rows: Mapping[str, list], columns: Mapping[str, Callable[..., object]]) -> Iterator[str]:
+def table(title: str, rows: Mapping[str, list], columns: Mapping[str, Callable[..., object]]) -> Iterator[str]:
+    """Yield a table with a row for each list of results, and a last one for all."""
     rows = {**rows, "**all**": [each for row in rows.values() for each in row]}
     cells = ([name, *(str(cell(tasks)) for cell in columns.values())] for name, tasks in rows.items())
     yield markdown_table([title, *map(str.strip, columns)], cells)

@@ -8,5 +8,5 @@ from bench.problems import tables
 from bench.report_page import run_parts
 
 if __name__ == "__main__":
-    parts = {"problems": tables.section, "hospitals": tables.hospitals, "diverges": tables.divergence}
+    parts = {"problems": tables.section, "hospitals": tables.hospitals, "last": tables.last_models}
     run_parts(__doc__, Path(__file__).parents[2] / "docs" / "mistakes.md", parts)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import NamedTuple, cast
 
 import numpy as np
@@ -21,7 +22,7 @@ from fabric_fl.scoring.own_update import own_advantage
 from fabric_fl.scoring.rounding import rounded_metrics
 from fl_chaincode.incentives import settlement
 from fl_chaincode.incentives.standing_rule import CumulativeScores
-from fl_chaincode.records import MASKING, Masking, MaskingSpec, Merit, Model, Opening, Settlement, Task
+from fl_chaincode.records import MASKING, RUNNING, Masking, MaskingSpec, Merit, Model, Opening, Settlement, Task
 from fl_chaincode.training import selection
 from fl_chaincode.training.elections import Electorate
 
@@ -60,12 +61,11 @@ def train(
     rounds: int,
     random: np.random.Generator,
     *,
-    rate: float = 1,
     last: float = 1,
 ) -> list[Run]:
     """Run several tasks at once. `tasks` has each member's records, of which it holds out the first fifth.
 
-    All members multiply the usual learning rate by `rate`, and the first multiplies its last update by `last`.
+    The first member multiplies its last update by `last`.
     """
     network = Network(data, HIDDEN)
     holdouts = [[part.take(np.arange(len(part.y) // 5)) for part in task] for task in tasks]
@@ -77,7 +77,7 @@ def train(
     known = np.zeros((len(tasks), 0, weights.shape[1]), np.float32)
     measured: list[list[Measured]] = [[] for _ in tasks]
     for number in range(1, rounds + 1):
-        updates = network.train(weights, training, rate * _RATES[data.kind], EPOCHS, random)
+        updates = network.train(weights, training, _RATES[data.kind], EPOCHS, random)
         updates[:, 0] *= last if number == rounds else 1
         updates = np.nan_to_num(updates).clip(-_BOUND, _BOUND)
         after = weights + (shares[..., None] * updates).sum(1)
@@ -132,7 +132,7 @@ def problems_by_round(run: Run, *, is_masked: bool) -> Iterator[tuple[TaskProble
 
 
 class _Ledger:
-    """Answers the queries that `Evidence.read` makes: for the accounts, the members' examples, and the tasks' IDs."""
+    """Answers the queries of `Evidence`: for the accounts, the members' examples, the status and the tasks' IDs."""
 
     def __init__(self, task: Task, examples: Sequence[int]) -> None:
         self._task, self._examples = task, dict(zip(task.trainers, examples, strict=True))
@@ -142,6 +142,9 @@ class _Ledger:
         if kind is Merit:
             return self.totals.of(Merit, self._task.trainers).values()
         return [Masking(self._task.id, member, "", count) for member, count in self._examples.items()]
+
+    def head(self, _task: str) -> SimpleNamespace:
+        return SimpleNamespace(status=RUNNING)  # No simulated task ends early.
 
     def tasks(self, **_options: str) -> list[Task]:
         return [self._task]

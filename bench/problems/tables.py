@@ -17,6 +17,7 @@ from bench.pay.data import Dataset, Examples, skewed_equally
 from bench.pay.public_tables import Table
 from bench.problems.simulation import MISTAKES, Run, problems_by_round, train
 from bench.results import markdown_table
+from fabric_fl import __version__
 
 SEED = 141_421  # The limits were chosen with other seeds.
 MEMBERS, SIZES = (3, 5, 10), (500, 100)
@@ -35,14 +36,16 @@ KNOWN_IN_ROUND_4, HONEST_ROUNDS = 3, 12
 """A round's metrics are published with the next round's model."""
 EQUAL, LOSS_ONLY = "equal data", "equal data, classifiers without `accuracy`"
 SIZED, SKEWED = "equal data, but down to an eighth of the records", "skewed labels"
-RUINED_SIZE, RUINED_ROUNDS = 200, 6
-RUINS = {
-    "all have 30 times the rate": (EQUAL, {"rate": 30}),
-    "all have 30 times the rate, skewed labels": (SKEWED, {"rate": 30}),
-    "one sends -30 times its last update": (EQUAL, {"last": -30}),
-    "one sends -30 times its last update, skewed labels": (SKEWED, {"last": -30}),
+ENDINGS = {
+    "honest, equal data": (EQUAL, 500, HONEST_ROUNDS, 1),
+    "honest, skewed labels": (SKEWED, 500, HONEST_ROUNDS, 1),
+    "honest, few records": (EQUAL, 100, HONEST_ROUNDS, 1),
+    "honest, few records, skewed labels": (SKEWED, 100, HONEST_ROUNDS, 1),
+    "honest, few records, long training": (EQUAL, 100, 50, 1),
+    "one sends -10 times its last update": (EQUAL, 500, HONEST_ROUNDS, -10),
+    "the same, skewed labels": (SKEWED, 500, HONEST_ROUNDS, -10),
 }
-"""Ways to make a task diverge: the division of the records, and the options of `train`."""
+"""Tasks whose last model is judged: the division, each member's records, the rounds, and `last` of `train`."""
 
 
 class Trial(NamedTuple):
@@ -81,29 +84,30 @@ def hospitals(processes: Executor, heart: Path | None) -> Iterator[str]:
     yield markdown_table(["honest, real hospitals", "members", "with a notice", "that suggests an exclusion"], rows)
 
 
-def divergence(processes: Executor, _heart: Path | None) -> Iterator[str]:
-    """Yield a table of the members that the problem `diverges` names."""
-    jobs = {case: processes.map(blamed, TABLES, repeat(case)) for case in RUINS}
+def last_models(processes: Executor, _heart: Path | None) -> Iterator[str]:
+    """Yield a table of how many tasks end with a problem about their last model."""
+    jobs = {case: processes.map(final_kinds, TABLES, repeat(case)) for case in ENDINGS}
     rows = []
     for case, job in jobs.items():
-        tasks, liars = list(chain(*job)), {FAULTY} if "last" in RUINS[case][1] else set()
-        liar = str(sum(bool(named & liars) for named in tasks)) if liars else ""
-        rows.append([case, str(len(tasks)), liar, str(sum(bool(named - liars) for named in tasks))])
-    yield markdown_table(["cause", "tasks that diverge", "name the liar", "name an honest member"], rows)
+        tasks = list(chain(*job))
+        _, size, rounds, _ = ENDINGS[case]
+        counts = (sum(kind in kinds for kinds in tasks) for kind in ("worse-than-best", "diverges"))
+        rows.append([case, *map(str, (size, rounds, len(tasks), *counts))])
+    yield markdown_table(["members", "records each", "rounds", "tasks", "`worse-than-best`", "`diverges`"], rows)
+    yield f"\nMeasured with fabric-fl {__version__}: `python -m bench.problems last`."
 
 
-def blamed(table: Table, case: str) -> list[set[str]]:
-    """Return the members that `diverges` names in each task that has this problem, for one of the `RUINS`."""
+def final_kinds(table: Table, case: str) -> list[set[str]]:
+    """Return the kinds of the problems with which each task ends, for one of the `ENDINGS`."""
     data, random = public_tables.load(table)[0], np.random.default_rng([SEED, TABLES.index(table)])
-    (division, changes), named = RUINS[case], []
+    division, size, rounds, last = ENDINGS[case]
+    kinds: list[set[str]] = []
     for members in MEMBERS[:2]:
-        divisions = [_divide(data, division, members, RUINED_SIZE, random) for _ in range(TASKS // 2)]
-        with np.errstate(all="ignore"):
-            runs = train(data, divisions, RUINED_ROUNDS, random, **changes)
-        for run in runs:
-            found = [each for each in chain(*problems_by_round(run, is_masked=False)) if each.kind == "diverges"]
-            named += [{member for each in found for member in each.members}] if found else []
-    return named
+        divisions = [_divide(data, division, members, size, random) for _ in range(TASKS // 2)]
+        for run in train(data, divisions, rounds, random, last=last):
+            *_, problems = problems_by_round(run, is_masked=False)
+            kinds.append({problem.kind for problem in problems})
+    return kinds
 
 
 def on_divided_table(table: Table, members: int, size: int, tasks: int = TASKS) -> list[Trial]:

@@ -13,7 +13,8 @@ from fabric_fl.reporting.problems.columns import column_order
 from fabric_fl.reporting.problems.different_data import different_data
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.examples import many_examples
-from fabric_fl.reporting.problems.measurements import divergence, from_scores, misfit
+from fabric_fl.reporting.problems.measurements import divergence, from_scores, misfit, worse_than_best
+from fabric_fl.reporting.problems.median import median_of_two
 from fabric_fl.reporting.problems.overlong import overlong
 from fabric_fl.reporting.problems.problem import KINDS, TaskProblem
 from fabric_fl.reporting.problems.updates import left_out
@@ -39,6 +40,8 @@ _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     from_scores,
     misfit,
     divergence,
+    worse_than_best,
+    median_of_two,
 )
 _CAUSES = ("overlong", "column-order", "harmful", "misfit")
 """Each of these explains why members prefer their own updates, and says more than that their data seem to differ."""

@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
 
-from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED, metric_values, spared_key
+from fabric_fl.aggregation.millionths import COMPARED_MODEL, metric_values, spared_key
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.history import Figures, round_metrics, stored_models
 from fabric_fl.reporting.series_names import next_name
-from fl_chaincode.records import Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
+from fl_chaincode.records import RUNNING, Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
 
 _FEWEST_ROUNDS, _MOST_ROUNDS, _MOST_SCORES = 4, 20, 2000
 """Limits of the recent rounds. A round has a score for each pair of a validator and an update."""
@@ -30,8 +30,6 @@ class Evidence:
         models: Its committed models in order, without the initial one.
         examples: The number of examples that each trainer claimed for the newest model, by MSP ID.
         losses: The median of the validators' losses for each model that was measured, by the model's number.
-        sole_negative: By a model's number, the member whose update was the only one to score below 0, if there was one
-            among three or more. Under masks, scores are those of groups, so it is empty.
         recent: The newest settled rounds, in order. Their number is limited, so that a long task costs no more.
         openings: The scores and metrics that validators revealed in these rounds.
         compared: Those of the round in which validators compared their own updates with the others'.
@@ -47,7 +45,6 @@ class Evidence:
         self.models: list[Model] = []
         self.examples: Mapping[str, int] = {}
         self.losses: dict[int, float] = {}
-        self.sole_negative: dict[int, str] = {}
         self.recent: Sequence[Settlement] = ()
         self.openings: Sequence[Opening] = ()
         self.compared: Sequence[Opening] = ()
@@ -69,6 +66,13 @@ class Evidence:
         measured = round_metrics([settled], openings)[settled.round].validators
         figures = {member: own for member, own in measured.items() if "loss" in own.metrics}
         return (settled.j, figures) if figures else None
+
+    def is_last(self, number: int) -> bool:
+        """Return whether the task has ended with this model. This may read the ledger."""
+        if number == self.task.rounds:
+            return True
+        head = self._ledger.head(self.task.id)
+        return head.status != RUNNING and head.j == number
 
     def held_out(self, member: str, published: int | None) -> float:
         """Return a validator's number of held-out records. Unless it is `published`, assume a fifth of its records."""
@@ -130,10 +134,6 @@ class Evidence:
         self.losses |= {each.j: metric_values(each.metrics)["loss"] for each in settled if "loss" in each.metrics}
         keys = {spared_key(task.trainers, member): member for member in task.trainers}
         self.spared.update((each.round, keys[key]) for each in settled for key in each.metrics.keys() & keys.keys())
-        for each in settled if task.masking is None else ():
-            negative = [member for member, score in each.scores.items() if score < 0]
-            if len(negative) == 1 and len(each.scores) >= FEWEST_COMPARED:
-                self.sole_negative[each.j] = negative[0]
 
     def _claimed_examples(self, model: Model) -> Mapping[str, int]:
         name = self.task.id

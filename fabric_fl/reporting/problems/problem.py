@@ -17,6 +17,8 @@ LedgerKind = Literal[
     "misfit",
     "data-differ",
     "diverges",
+    "worse-than-best",
+    "median-of-two",
     "scores-missing",
 ]
 Kind = LedgerKind | Literal["replaced-weights", "shortened", "lost-state"]
@@ -29,9 +31,9 @@ class TaskProblem:
     """Something that has gone wrong in a task. It prints as what was measured, followed by the next step.
 
     Attributes:
-        kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`
-            or `scores-missing`. An organisation's own `Result` may also have `replaced-weights`, `shortened` or
-            `lost-state`.
+        kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`,
+            `worse-than-best`, `median-of-two` or `scores-missing`. An organisation's own `Result` may also have
+            `replaced-weights`, `shortened` or `lost-state`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

@@ -122,30 +122,39 @@ def test_a_ruined_model_is_blamed_on_nobodys_records():
     assert (problem.members, problem.command) == ((), "fabric-fl task next task task-2 --best")
 
 
+def test_divergence_does_not_name_the_only_member_with_a_negative_score():
+    scores = np.full((3, 3, 2, 3), 1000)
+    scores[2, :, :, 2] = -1000
+    metrics = [[encode_metrics({"loss": loss})] * 3 for loss in (1, 1.1, 10)]
+
+    *_, [problem] = problems_by_round(Run([80] * 3, [20] * 3, list(map(Measured, metrics, scores))), is_masked=False)
+
+    assert (problem.kind, problem.members) == ("diverges", ())
+    assert "Org" not in str(problem)
+
+
+@pytest.mark.parametrize("is_masked", [False, True])
 @pytest.mark.parametrize(
-    ("negative", "is_masked", "members"),
+    ("losses", "kinds"),
     [
-        ({3: [2]}, False, [3]),
-        ({3: [1, 2]}, False, []),
-        ({2: [0]}, False, []),
-        ({4: [0]}, False, []),
-        ({3: [2]}, True, []),
+        ([1.2, 0.7, 1.6], ["worse-than-best"]),
+        ([2, 1, 1.3], ["worse-than-best"]),
+        ([2, 1, 1.2], []),
+        ([2, 0.01, 0.02], []),  # Both models are nearly perfect.
+        ([-1, -2, -1], ["worse-than-best"]),
+        ([2, 1, 2, 1.1], []),  # It has recovered.
+        ([2, 1, 4], ["diverges"]),
+        ([0, 0], []),
     ],
 )
-def test_divergence_names_the_only_member_with_a_negative_score_for_the_first_ruined_model(
-    negative, is_masked, members
-):
-    measured = []
-    for number, loss in enumerate([1, 1.1, *[10] * 25], 1):  # The ruin is then no longer among the recent rounds.
-        scores = np.full((3, 2, 3), 1000)
-        scores[:, :, negative.get(number, [])] = -1000
-        measured.append(Measured([encode_metrics({"loss": loss})] * 3, scores))
+def test_a_clearly_worse_model_is_a_problem_only_if_it_is_the_last(losses, kinds, is_masked):
+    measured = [Measured([encode_metrics({"loss": loss})] * 3, np.full((3, 2, 3), 1000)) for loss in losses]
 
-    *_, problems = problems_by_round(Run([80] * 3, [20] * 3, measured), is_masked=is_masked)
+    *earlier, problems = problems_by_round(Run([800] * 3, [200] * 3, measured), is_masked=is_masked)
 
-    assert named(problems, "diverges") == members
-    assert ("For model 3, only the update of Org03MSP had a negative score." in problems[-1].finding) == bool(members)
-    assert problems[-1].command == "fabric-fl task next task task-2 --best"
+    assert not any(earlier)
+    assert [problem.kind for problem in problems] == kinds
+    assert all("`me.best('task')`" in str(problem) for problem in problems if problem.kind != "diverges")
 
 
 @pytest.mark.parametrize(

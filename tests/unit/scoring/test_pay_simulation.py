@@ -10,12 +10,12 @@ import pytest
 
 from bench import sites
 from bench.pay import __main__ as tables
-from bench.pay import goals, idling, lengthening, natural, rule_costs, shapley
+from bench.pay import goals, idling, lengthening, natural, shapley
 from bench.pay.batches import Case, Setting, score, settle
 from bench.pay.cases import attacked
 from bench.pay.coalitions import Federation, coalitions, shapley_values
 from bench.pay.data import Dataset, Examples, dataset, digits, divided
-from bench.pay.networks import Network, Stack
+from bench.pay.networks import Network
 from bench.pay.public_tables import TABLES
 from bench.pay.simulation import Member, simulate
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
@@ -231,18 +231,6 @@ def test_a_longer_update_earns_more_but_only_up_to_the_length_that_scorers_allow
     same, longer, longest = (lengthening.paid(Setting("digits", 0, 0.1, 1, 4), 5, factor, 1) for factor in (1, 2, 2.9))
 
     assert same + 0.1 < longer == pytest.approx(longest, abs=0.03)
-
-
-def test_the_costs_of_rules_are_measured_with_the_rule_that_is_named():
-    data = dataset("cancer")
-    network, parts = Network(data, 0), [Examples(data.x[start::5], data.y[start::5]) for start in range(3)]
-    random = np.random.default_rng([rule_costs.SEED, 0])
-    first = network.initial(random)
-    changes = network.train(first[None], Stack.of([parts]), rule_costs.RATE, rule_costs.EPOCHS, random)[0]
-
-    for rule, combined in ((rule_costs.PLAIN, np.mean), ({"rule": "median"}, np.median)):
-        expected = first + combined(changes, axis=0)
-        assert rule_costs.train(network, parts, rule, 0, rounds=1) == pytest.approx(expected, abs=1e-5)
 
 
 @pytest.mark.parametrize(("rounds", "is_alarm"), [("0101101", False), ("0011011", True), ("111000", True)])

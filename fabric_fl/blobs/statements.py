@@ -7,7 +7,9 @@ explains why a blob is absent, and never makes a round count as recomputed.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Self
 
 from fabric_fl.blobs.errors import BlobStoreError
@@ -23,10 +25,16 @@ class FreeingStatement:
     """States that a task's updates were deleted on purpose, and so were its models, except for some.
 
     Attributes:
-        best: Numbers of the models that stay besides the initial and the last one, at most three; None if all stay.
+        best: Numbers of models that stay besides the initial and the last one; None if all stay.
     """
 
     best: frozenset[int] | None
+
+    @classmethod
+    def keeping(cls, numbers: Sequence[int]) -> Self:
+        """Return a statement that names the first of these models, as many as a note has room for."""
+        ends = accumulate(len(f" {number}") for number in numbers)
+        return cls(frozenset(numbers[: sum(len("freed") + end <= NOTE_BYTES for end in ends)]))
 
     def keeps(self, head: Head, number: int) -> bool:
         """Return whether a model of the task stays, with its server step's state."""

@@ -36,8 +36,9 @@ def store() -> None:
 def free(tasks: tuple[str, ...], everything: bool, yes: bool, profile: Path, out: Output) -> None:
     """Show what ended tasks take in your store and private folder; with TASK or --all, free it.
 
-    Freeing deletes a task's updates and intermediate models. Its first, best and last model stay, and so do all models
-    of an analysis. Once the others have freed it too, nobody can recompute its rounds: run `audit export` first.
+    Freeing deletes a task's updates and intermediate models. Its first and last model stay, the best by each metric,
+    those that an evaluation names, and all models of an analysis. Once the others have freed it too, nobody can
+    recompute its rounds: run `audit export` first.
     """
     from fabric_fl.jobs.freeing import EndedTasks
     from fabric_fl.reporting.validators import format_bytes

@@ -4,16 +4,15 @@ Freeing deletes a task's updates, its intermediate models, the journals of its r
 and the journals name the blobs, and each step can be repeated, so a second run completes one that was killed:
 
 1. The organisation states in its store that it frees the task, so that no audit takes the files for lost.
-2. It deletes the updates, and then the models from which no task has started meanwhile.
+2. It deletes the updates, and then the models that are still not needed (kept_models.py).
 3. It deletes the journals, which alone name an update that was stored but never revealed.
 4. It records which models it still keeps, so that another task with the same blobs can free the rest.
 """
 
 from __future__ import annotations
 
-import json
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, suppress
 from dataclasses import dataclass
@@ -25,24 +24,18 @@ from fabric_fl.aggregation.header import decode_header, header_length
 from fabric_fl.blobs import BlobCorruptError, BlobMissingError, BlobReader
 from fabric_fl.blobs.statements import FreeingStatement
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.journal import Journal, make_folder, writing
-from fabric_fl.jobs.kept_models import digests_of
+from fabric_fl.jobs.journal import Journal, writing
+from fabric_fl.jobs.kept_models import NeededModels, digests_of, keeps_all_models
 from fabric_fl.jobs.lock import is_job_running
 from fabric_fl.jobs.scaffold import FOLDER as SCAFFOLD_FOLDER
 from fabric_fl.jobs.stores import NamedStores, own_store
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
-from fabric_fl.learning.errors import OptionError
-from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.newer_tasks import NewerTask
-from fabric_fl.reporting.best_model import best_by, best_model
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import RUNNING, Head, Model, Reveal, Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.profile import ParticipantFile
 
-_FOLDER = ".freed"
-"""The folder with a record of each freed task, in the private folder. No task can have this name as its ID."""
 _PARALLEL_REQUESTS = 8
 
 
@@ -83,7 +76,6 @@ class _Plan:
     """What freeing a task deletes and keeps.
 
     Attributes:
-        kept: Digests of the task's models and states that stay.
         updates: Digests of the updates to delete.
         models: Digests of the models and states to delete.
         folders: Folders to delete in the private folder.
@@ -91,7 +83,6 @@ class _Plan:
 
     files: TaskFiles
     statement: FreeingStatement
-    kept: set[str]
     updates: list[str]
     models: set[str]
     folders: list[Path]
@@ -111,7 +102,7 @@ class EndedTasks:
         self._sharers = BlobReader(self._store, NamedStores(settings), settings.msp_id).sharers()
         self._tasks: dict[str, Task] = {}
         self._heads: dict[str, Head] = {}
-        self._digests: dict[tuple[str, int], frozenset[str]] = {}  # of all models, by task and newest model
+        self._needed = NeededModels(settings.private)
 
     def measure(self) -> list[TaskFiles]:
         """Return the ended tasks that have files here, the largest first.
@@ -144,22 +135,20 @@ class EndedTasks:
             self._store.delete(digest)
         if plan.models:
             self._read_tasks()  # Measuring and deleting can take minutes, in which a task may have been created.
-        for digest in sorted(plan.models - {other.model.initial for other in self._tasks.values()}):
-            self._store.delete(digest)
+            for digest in sorted(plan.models - self._needed_digests(head)):
+                self._store.delete(digest)
         if plan.folders:
             with writing(self._private):  # Only the journals may show how an earlier release held records out.
                 HoldoutMemory(self._private).store_rule()
         for folder in plan.folders:
             with writing(folder):
                 shutil.rmtree(folder)
-        make_folder(self._private / _FOLDER)
-        with writing(file := freeing_record(self._private, task)):
-            write_atomically(file, json.dumps({"model": head.model, "kept": sorted(plan.kept)}), mode=PRIVATE)
+        self._needed.record(self._ledger, self._tasks[task], head, is_freed=True)
         return plan.files
 
     def is_freed(self, head: Head) -> bool:
         """Return whether this organisation has once freed a task completely."""
-        return self._kept_after_freeing(head) is not None
+        return self._needed.freed(head) is not None
 
     def _read_tasks(self) -> None:
         self._heads = {head.task: head for head in self._ledger.records(Head)}
@@ -192,14 +181,18 @@ class EndedTasks:
     def _plan(self, head: Head) -> _Plan:
         task = self._tasks[head.task]
         models = list(self._ledger.records(Model, {"task": task.id}))
-        statement = FreeingStatement(self._best_models(task, head))
-        staying = [model for model in models if statement.keeps(head, model.j)]
-        kept, of_models, journal = _digests_of(staying), _digests_of(models), self._journal(task.id)
+        best = None if keeps_all_models(task) else self._needed.best(self._ledger, task, head)
+        statement = FreeingStatement(None) if best is None else FreeingStatement.keeping(best)
+        of_models, journal = _digests_of(models), self._journal(task.id)
         sizes = self._sizes(of_models | set(self._update_digests(head, models, journal)))
-        blobs: set[str] = set()
+        obstacle = self._obstacle(head)
+        # Comparing with all other tasks takes time, and is pointless if only the models of the statement are left.
+        needed = _digests_of(model for model in models if statement.keeps(head, model.j))
+        if sizes.keys() - needed:
+            needed = self._needed_digests(head)
+        staying = [model for model in models if model.digest in needed]
+        blobs = set() if obstacle else sizes.keys() - needed
         folders: list[Path] = []
-        if not (obstacle := self._obstacle(head)) and (spare := sizes.keys() - kept):
-            blobs = spare - self._needed_by_others(task)
         if journal is not None and not obstacle:
             # If all jobs stopped just after a commit, a journal has the only copy of that model.
             unpublished = journal.computed(model.round for model in staying)
@@ -213,22 +206,14 @@ class EndedTasks:
             kept=None if statement.best is None else tuple(model.j for model in staying),
             obstacle=obstacle,
         )
-        return _Plan(files, statement, kept, sorted(blobs - of_models), blobs & of_models, folders)
+        return _Plan(files, statement, sorted(blobs - of_models), blobs & of_models, folders)
 
     def _journal(self, task: str) -> Journal | None:
         return Journal(self._private, task) if (self._private / task).is_dir() else None
 
-    def _best_models(self, task: Task, head: Head) -> frozenset[int] | None:
-        """Return the numbers of the best models, by loss and by the stop rule; None if all models must stay."""
-        if task.adds_up or kind_of(task.model.kind).results:
-            return None  # An analysis's models hold its totals, from which an export takes the statistics of trees.
-        board = self._ledger.scores(task.id)
-        by_loss = best_model(board)
-        numbers = {None if by_loss is None else by_loss.number, head.best_j}
-        if task.stop is not None:
-            with suppress(OptionError):  # No validator has measured that metric.
-                numbers.add(best_by(task, board, task.stop.metric))
-        return frozenset(filter(None, numbers))
+    def _needed_digests(self, head: Head) -> set[str]:
+        tasks = [(self._tasks[name], each) for name, each in self._heads.items()]
+        return self._needed.digests(self._ledger, self._tasks[head.task], head, freed_among=tasks)
 
     def _update_digests(self, head: Head, models: Iterable[Model], journal: Journal | None) -> Iterator[str]:
         """Yield the digests of a task's updates, also of rejected and unrevealed ones, and of aborted rounds."""
@@ -258,31 +243,6 @@ class EndedTasks:
         with ThreadPoolExecutor(_PARALLEL_REQUESTS) as pool:
             sizes = (map if self._store.is_directory else pool.map)(self._store.size, digests)
             return {digest: size for digest, size in zip(digests, sizes, strict=True) if size is not None}
-
-    def _needed_by_others(self, task: Task) -> set[str]:
-        """Return the digests of the other tasks' models, which can be this task's too, as when one continues it."""
-        needed: set[str] = set()
-        for head in self._heads.values():
-            if head.task == task.id or self._tasks[head.task].model.size != task.model.size:
-                continue
-            kept = self._kept_after_freeing(head)
-            if kept is None and (key := (head.task, head.j)) not in self._digests:
-                self._digests[key] = frozenset(_digests_of(self._ledger.records(Model, {"task": head.task})))
-            needed.update(self._digests[head.task, head.j] if kept is None else kept)
-        return needed
-
-    def _kept_after_freeing(self, head: Head) -> list[str] | None:
-        """Return the digests that a freed task still keeps; None unless this organisation has freed it."""
-        with suppress(OSError, ValueError, KeyError, TypeError):  # Without the record, more is kept.
-            record: Mapping[str, list[str] | str] = json.loads(freeing_record(self._private, head.task).read_bytes())
-            if head.status != RUNNING and record["model"] == head.model:
-                return list(record["kept"])
-        return None
-
-
-def freeing_record(private: Path, task: str) -> Path:
-    """Return the file in the private folder that lists what was kept of a task, once it is freed."""
-    return private / _FOLDER / f"{task}.json"
 
 
 def _digests_of(models: Iterable[Model]) -> set[str]:

@@ -17,8 +17,7 @@ Layout, below the organisation's private folder::
     <task>/<round, eight digits>/state.safetensors    and the server step's state
 
 <task>/job.lock, job.guard and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/horizon.json
-records which rounds' folders have been deleted; see retention.py. <task>/kept.json lists the models that the task keeps
-after its end; see kept_models.py.
+records which rounds' folders have been deleted; see retention.py.
 """
 
 from __future__ import annotations
@@ -60,7 +59,7 @@ _PUBLISHED = "masked.safetensors"
 _MASKING = "masking.json"
 _RELATIVE = "relative-scores.json"
 _HORIZON = "horizon.json"
-_KEPT = "kept.json"
+_KEPT = "kept.json"  # Only released programs still use it; see kept_models.py.
 
 
 class JournalError(FabricFLError):

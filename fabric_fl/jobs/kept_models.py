@@ -1,41 +1,194 @@
-"""The models that an organisation's other tasks keep in its blob store, so that a job does not delete them.
+"""Which models an organisation still needs. Retention and freeing both ask `NeededModels.digests`.
 
-Two tasks use the same blob if one continues the other, or if both compute the same weights. A job therefore protects
-the models of all running tasks, and of the ended tasks that have a folder in the private folder. What an ended task
-keeps never changes, so it is stored there once, and later jobs do not ask the ledger again.
+A task needs its initial and its newest model, and the best by each published metric. Until it is freed, it also needs
+those within its horizon. Every model that an evaluation names is needed, too.
+
+Two tasks use the same blob if one continues the other, or if both compute the same weights. What an ended task keeps
+changes only when it is freed, so the private folder has a record of it, and later jobs do not ask the ledger again.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import json
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Self
 
-from fabric_fl.jobs.journal import Journal, JournalError, tasks_with_folders
+from fabric_fl.aggregation.millionths import metric_values
+from fabric_fl.jobs.journal import make_folder, tasks_with_folders, writing
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.evaluation_task import EvaluatedModel
+from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
-from fl_chaincode.records import RUNNING, Head, Model, Task
+from fabric_fl.reporting.best_model import best_by_each_metric
+from fabric_fl.tasks.taskgroup import EVALUATION
+from fl_chaincode.records import RUNNING, Head, Model, Settlement, Task
+from hlf.osutil.atomic_write import PRIVATE, write_atomically
+
+_FOLDER = ".kept"
+"""The folder with a record of each ended task, in the private folder. No task can have this name as its ID."""
+_EARLIER_FOLDER = ".freed"
+"""Until 0.6.0, this folder had the records of freed tasks."""
 
 
 @dataclass(frozen=True)
-class KeptModels:
-    """What an ended task keeps.
+class KeptRecord:
+    """What an ended task keeps at this organisation.
 
     Attributes:
-        size: The size of each of its models, in bytes.
-        digests: The digests of its initial, best and recent models, and of their optimiser states.
+        model: The digest of its last model, which distinguishes it from a namesake on a restored ledger.
+        kept: The digests of the models that it keeps, and of their optimiser states.
+        is_freed: Whether this organisation has freed it.
     """
 
-    size: int
-    digests: frozenset[str]
+    model: str
+    kept: Sequence[str]
+    is_freed: bool
+
+    @classmethod
+    def read(cls, private: Path, task: str) -> Self | None:
+        """Return a task's record; None if it has none, or a damaged one."""
+        for folder in (_FOLDER, _EARLIER_FOLDER):
+            with suppress(OSError, ValueError, KeyError, TypeError):
+                fields = json.loads((private / folder / f"{task}.json").read_bytes())
+                return cls(fields["model"], list(fields["kept"]), folder == _EARLIER_FOLDER or fields["is_freed"])
+        return None
+
+    def write(self, private: Path, task: str) -> None:
+        """Store this as a task's record."""
+        make_folder(private / _FOLDER)
+        with writing(file := private / _FOLDER / f"{task}.json"):
+            write_atomically(file, json.dumps(asdict(self)), mode=PRIVATE)
 
 
-def kept_numbers(task: Task, head: Head) -> set[int]:
-    """Return the numbers of a task's initial, best and recent models, and of those that can still become the best."""
-    first = head.j - task.horizon_rounds
-    if task.stop is not None and head.unsettled:
-        first = min(first, head.counted + 1)
-    return {0, head.best_j or 0, *range(max(0, first), head.j + 1)}
+class NeededModels:
+    """Finds the models that an organisation must not delete, and reads from the ledger only what is new.
+
+    Args:
+        private: The organisation's private folder.
+    """
+
+    def __init__(self, private: Path) -> None:
+        self._private = private
+        self._tasks: dict[str, _TaskModels] = {}
+        self._ended: set[str] = set()  # These tasks need no further query from a job.
+        self._of_ended: set[str] = set()
+
+    def digests(
+        self, ledger: FLLedger, task: Task, head: Head, *, freed_among: Sequence[tuple[Task, Head]] = ()
+    ) -> set[str]:
+        """Return the digests of the models and optimiser states that must stay when a task's files are deleted.
+
+        Args:
+            ledger: A ledger that is at least as new as `head`.
+            task: The task.
+            head: Its progress.
+            freed_among: If the task is being freed, all tasks of the ledger. Otherwise its horizon applies.
+
+        Raises:
+            LedgerFormatError: Only a newer version can read the records of a task that may have the same blobs.
+        """
+        own = self._of(task).kept(ledger, head, is_freed=bool(freed_among))
+        if freed_among:
+            others = self._until_freed(ledger, task, freed_among)
+            return own.union(others, _evaluated(other for other, _ in freed_among))
+        evaluations = ledger.tolerant().tasks(hint=f'"kind":"{EVALUATION}"')
+        return own.union(self._within_horizons(ledger, task), _evaluated(evaluations))
+
+    def best(self, ledger: FLLedger, task: Task, head: Head) -> list[int]:
+        """Return the numbers of a task's best models, the one with the lowest loss first."""
+        return self._of(task).best(ledger, head)
+
+    def record(self, ledger: FLLedger, task: Task, head: Head, *, is_freed: bool = False) -> KeptRecord:
+        """Store and return what an ended task keeps. A task that was freed stays freed."""
+        is_freed = is_freed or self.freed(head) is not None
+        record = KeptRecord(head.model, sorted(self._of(task).kept(ledger, head, is_freed=is_freed)), is_freed)
+        record.write(self._private, task.id)
+        return record
+
+    def freed(self, head: Head) -> KeptRecord | None:
+        """Return a task's record if this organisation has freed it; otherwise None."""
+        record = KeptRecord.read(self._private, head.task)
+        return record if record and record.is_freed and record.model == head.model and head.status != RUNNING else None
+
+    def _of(self, task: Task) -> _TaskModels:
+        return self._tasks.setdefault(task.id, _TaskModels(task))
+
+    def _until_freed(self, ledger: FLLedger, task: Task, tasks: Iterable[tuple[Task, Head]]) -> Iterator[str]:
+        """Yield what the other tasks keep. Freeing one task takes no model from another that has not been freed."""
+        for other, head in tasks:
+            if other.id != task.id and other.model.size == task.model.size:
+                record = self.freed(head)
+                yield from record.kept if record else self._of(other).digests(ledger, set(range(head.j + 1)))
+
+    def _within_horizons(self, ledger: FLLedger, task: Task) -> Iterator[str]:
+        """Yield what the other running tasks keep, and the ended ones that have a folder in the private folder."""
+        folders = tasks_with_folders(self._private)
+        running = {head.task for head in ledger.tolerant().running_heads()}
+        for name in sorted({*running, *self._tasks, *folders} - self._ended - {task.id}):
+            if name not in running and self._has_noted_end(ledger, name):
+                continue
+            other = self._tasks.get(name) or self._of(ledger.tolerant().task(name))
+            if other.task.model.size == task.model.size:
+                yield from other.kept(ledger, ledger.head(name), is_freed=False)
+        yield from self._of_ended
+
+    def _has_noted_end(self, ledger: FLLedger, name: str) -> bool:
+        """Note what a task that was not listed as running keeps. Return False if it has begun since."""
+        record, ledger = KeptRecord.read(self._private, name), ledger.tolerant()
+        if record is None and (task := ledger.find_task(name)):  # A folder can belong to another ledger, or to no task.
+            if (head := ledger.head(name)).status == RUNNING:
+                return False
+            record = self.record(ledger, task, head)
+        self._of_ended.update(record.kept if record else ())
+        self._ended.add(name)
+        self._tasks.pop(name, None)
+        return True
+
+
+class _TaskModels:
+    """The models that one task needs. It remembers only those, so that a long task takes no more memory."""
+
+    def __init__(self, task: Task) -> None:
+        self.task = task
+        self._medians: dict[int, dict[str, float]] = {}  # of the best models so far
+        self._first_unread = 1  # the first round that may still be settled
+        self._digests: dict[int, tuple[str, ...]] = {}
+
+    def kept(self, ledger: FLLedger, head: Head, *, is_freed: bool) -> set[str]:
+        task = self.task
+        first = max(0, head.j - task.horizon_rounds)
+        if is_freed:
+            first = 0 if keeps_all_models(task) else head.j
+        # A model can still become the best until its round is settled, and the stop rule has counted it.
+        if task.stop is not None and head.unsettled:
+            first = min(first, head.counted + 1)
+        unsettled = (ledger.round(task.id, number).j for number in head.unsettled)
+        return self.digests(ledger, {0, *self.best(ledger, head), *unsettled, *range(first, head.j + 1)})
+
+    def best(self, ledger: FLLedger, head: Head) -> list[int]:
+        name = self.task.id
+        bookmark: str | None = Settlement.key_of(name, self._first_unread)
+        while bookmark is not None:
+            page = ledger.page(Settlement, {"task": name}, bookmark=bookmark)
+            medians = self._medians | {each.j: metric_values(each.metrics) for each in page.records}
+            self._medians = {number: medians[number] for number in best_by_each_metric(self.task, medians)}
+            bookmark = page.bookmark
+        self._first_unread = min((head.round, *head.unsettled))
+        return list(dict.fromkeys(filter(None, (*self._medians, head.best_j))))
+
+    def digests(self, ledger: FLLedger, numbers: set[int]) -> set[str]:
+        unread = ledger.stored_models(self.task.id, numbers - self._digests.keys())
+        known = self._digests | {model.j: tuple(digests_of(model)) for model in unread}
+        self._digests = {number: known[number] for number in numbers & known.keys()}
+        return {digest for digests in self._digests.values() for digest in digests}
+
+
+def keeps_all_models(task: Task) -> bool:
+    """Return whether freeing deletes none of a task's models. Those of an analysis hold totals that exports read."""
+    return bool(task.adds_up or kind_of(task.model.kind).results)
 
 
 def digests_of(model: Model) -> Iterator[str]:
@@ -43,72 +196,9 @@ def digests_of(model: Model) -> Iterator[str]:
     yield from filter(None, (model.digest, model.state))
 
 
-def stored_kept_models(private: Path, task: str) -> KeptModels | None:
-    """Return what `store_kept_models` has stored for a task; None if it has not, or if the file is damaged."""
-    with suppress(JournalError, KeyError, TypeError):
-        if fields := Journal(private, task).kept_models():
-            return KeptModels(fields["size"], frozenset(fields["digests"]))
-    return None
-
-
-def store_kept_models(ledger: FLLedger, private: Path, task: Task, head: Head) -> KeptModels:
-    """Read from the ledger what an ended task keeps, store that in the private folder, and return it."""
-    journal = Journal(private, task.id)
-    models = ledger.stored_models(task.id, kept_numbers(task, head))
-    digests = {digest for model in models for digest in digests_of(model)}
-    if progress := journal.retention_progress():  # It names the old models that have, or may have, the lowest loss.
-        digests.update(filter(None, (progress["best"], *progress["unsettled"].values())))
-    journal.record_kept_models({"size": task.model.size, "digests": sorted(digests)})
-    return KeptModels(task.model.size, frozenset(digests))
-
-
-class OtherTasks:
-    """The tasks that can use the same blobs as `task`, because their models have the same size.
-
-    Args:
-        private: The organisation's private folder.
-        task: The task whose blobs are to be deleted.
-    """
-
-    def __init__(self, private: Path, task: Task) -> None:
-        self._private, self._size = private, task.model.size
-        self._done = {task.id}  # These tasks need no further query.
-        self._of_ended: set[str] = set()
-        self._running: dict[str, tuple[Task, dict[int, Model]]] = {}  # each with the models that it keeps
-
-    def kept_digests(self, ledger: FLLedger) -> set[str]:
-        """Return the digests of the models and optimiser states that these tasks keep.
-
-        Raises:
-            LedgerFormatError: Only a newer version can read such a task's records.
-        """
-        running = {head.task for head in ledger.tolerant().running_heads()}
-        for name in sorted({*running, *self._running, *tasks_with_folders(self._private)} - self._done):
-            # A stored file is outdated if the task runs again, on a ledger that was restored from a backup.
-            stored = None if name in running else stored_kept_models(self._private, name)
-            if stored is None:
-                self._read(ledger, name)
-            else:
-                self._note_ended(name, stored)
-        models = (model for _, kept in self._running.values() for model in kept.values())
-        return self._of_ended.union(*map(digests_of, models))
-
-    def _read(self, ledger: FLLedger, name: str) -> None:
-        """Read from the ledger what a task keeps now, except for the records of models that are known already."""
-        task, known = self._running.get(name) or (ledger.tolerant().find_task(name), {})
-        if task is None:  # The folder belongs to another ledger, or to no task.
-            self._done.add(name)
-        elif (head := (ledger if task.model.size == self._size else ledger.tolerant()).head(name)).status != RUNNING:
-            self._note_ended(name, store_kept_models(ledger, self._private, task, head))
-        elif task.model.size != self._size:
-            self._done.add(name)
-        else:
-            numbers = kept_numbers(task, head)
-            known |= {model.j: model for model in ledger.stored_models(name, numbers - known.keys())}
-            self._running[name] = task, {j: model for j, model in known.items() if j in numbers}
-
-    def _note_ended(self, name: str, kept: KeptModels) -> None:
-        self._done.add(name)
-        self._running.pop(name, None)
-        if kept.size == self._size:
-            self._of_ended |= kept.digests
+def _evaluated(tasks: Iterable[Task]) -> Iterator[str]:
+    """Yield the digests of the models that the evaluations among these tasks name."""
+    for task in tasks:
+        if task.model.kind == EVALUATION:
+            with suppress(ModelError):  # No job takes part in such a task.
+                yield EvaluatedModel.from_text(task.model.architecture).digest

@@ -39,8 +39,10 @@ ROUNDS = 4
 FIELDS = {"k": 3, "min_updates": 3, "budget": 0, "patience_s": 60, "horizon_rounds": 100}
 DIVERGING = {"optimizer": "sgd", "learning_rate": "40", "epochs": 1, "batch_size": 8}
 DAY = 86_400
-ALL_FREED = "not kept: Org1MSP, Org2MSP and Org3MSP freed the files of rounds 1 to 4 after the task's end"
-LOST = "not recomputed, because blobs have expired or cannot be read: round"
+ALL_FREED = (
+    "Rounds 1 to 4 could not be recomputed, because Org1MSP, Org2MSP and Org3MSP freed the files after the task's end."
+)
+LOST = "could not be recomputed, because files are missing or cannot be read."
 
 
 @pytest.fixture(scope="module")
@@ -79,17 +81,22 @@ def best_number(ledger):
     return min(losses, key=losses.get)
 
 
+def best_numbers(ledger):
+    accuracies = {scored.j: scored.settlement.metrics["accuracy"] for scored in ledger.scores(TASK).rounds}
+    return sorted({best_number(ledger), max(accuracies, key=accuracies.get)})
+
+
 def digests(ledger, *numbers):
     return {digest for j in numbers for digest in (ledger.model(TASK, j).digest, ledger.model(TASK, j).state) if digest}
 
 
 def staying(ledger):
     assert 0 < best_number(ledger) < ROUNDS
-    return digests(ledger, 0, best_number(ledger), ROUNDS)
+    return digests(ledger, 0, *best_numbers(ledger), ROUNDS)
 
 
 def spare_number(ledger):
-    return min({1, 2} - {best_number(ledger)})
+    return min({1, 2, 3} - {*best_numbers(ledger)})
 
 
 def blobs(site):
@@ -139,7 +146,9 @@ def test_the_listing_deletes_nothing_and_its_figures_are_those_of_the_disk(call,
     assert call("store", "free", TASK).exit_code == 1  # Nobody answers its question.
     assert files(site) == before
 
-    assert free(call).stdout.endswith(f"of {TASK}; models 0, {best_number(ledger)} and {ROUNDS} stay.\n")
+    assert free(call).stdout.endswith(
+        f"of {TASK}; models 0, {', '.join(map(str, best_numbers(ledger)))} and {ROUNDS} stay.\n"
+    )
     assert blobs(site) == staying(ledger)
     left = size(site / "blobs") - 32 + size(site / "private" / TASK)  # The statement has 32 bytes.
     assert store + private - left == listed["freeable"]
@@ -170,7 +179,10 @@ def test_audit_says_who_freed_which_rounds(call, site, ledger):
     done = call("audit", TASK, "--json")
     assert (done.exit_code, done.stderr.splitlines()) == (
         3,
-        [ALL_FREED, f"Verdict: nothing is known to be wrong, but only 0 of 4 rounds of {TASK} were recomputed."],
+        [
+            ALL_FREED,
+            f"Verdict: {TASK} is not fully checked: 0 of 4 committed rounds were recomputed, and no fault was found.",
+        ],
     )
     assert [round_["freed_by"] for round_ in json.loads(done.stdout)["rounds"]] == [list(ORGANISATIONS)] * ROUNDS
     assert call("models", "export", TASK, "--out", site / "best.npz").exit_code == 0
@@ -182,16 +194,16 @@ def test_a_statement_hides_no_loss_and_no_damage(call, site, ledger, fault):
     stores = [site.with_name(f"org{number}") / "blobs" for number in (1, 2, 3)]
     if fault == "no statement":
         next(stores[2].glob("alive-*")).unlink()
-        lost = "1, 2, 3, 4"
+        lost = "Rounds 1 to 4"
     elif fault == "corrupt update":
         reveal = ledger.updates(TASK, 3)[2].reveal  # not the first that the round lacks
         (stores[1] / reveal.digest).write_bytes(bytes(reveal.size))
-        lost = "3"
+        lost = "Round 3"
     else:
         for store in stores:
             (store / ledger.model(TASK, best_number(ledger)).digest).unlink()
-        lost = str(best_number(ledger) + 1)
-    assert call("audit", TASK).stderr.splitlines()[0] == f"{LOST} {lost}; nothing is known to differ"
+        lost = f"Round {best_number(ledger) + 1}"
+    assert f"{lost} {LOST}" in call("audit", TASK).stderr.splitlines()
 
 
 def test_a_model_stays_from_which_another_task_starts_also_after_that_is_freed(call, site, chain, ledger):

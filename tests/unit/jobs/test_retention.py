@@ -48,21 +48,23 @@ def named(consortium, first, task=TASK):
     return kept - {None}
 
 
-def best(consortium, before):
-    """Return the digest of the best of the models before this one."""
+def best(consortium):
+    """Return the digests of the models with the lowest loss and the highest accuracy, and of their states."""
     ledger = consortium.ledgers["Org1MSP"]
-    settled = [scored for scored in ledger.scores(TASK).rounds if scored.j < before]
-    return ledger.model(TASK, min(settled, key=lambda scored: scored.settlement.metrics["loss"]).j).digest
+    metrics = {scored.j: scored.settlement.metrics for scored in ledger.scores(TASK).rounds}
+    by_loss = sorted(metrics, key=lambda j: metrics[j]["loss"])
+    models = [ledger.model(TASK, j) for j in (by_loss[0], max(by_loss, key=lambda j: metrics[j].get("accuracy", 0)))]
+    return {digest for model in models for digest in (model.digest, model.state)}
 
 
 def test_horizon_retention_keeps_recent_rounds_and_the_best_model(consortium, tmp_path):
     consortium.create_task(**PLAIN, rounds=6, training=DIVERGING)
     consortium.run([consortium.participant(msp_id, keep="horizon") for msp_id in ORGANISATIONS])
-    old = best(consortium, before=4)
+    old = best(consortium)
     kept = named(consortium, first=5)
-    assert old not in kept
+    assert old - kept
     for msp_id in ORGANISATIONS:
-        assert blobs(consortium, msp_id) == kept | {old}
+        assert blobs(consortium, msp_id) == kept | old
         folder = consortium.folder / msp_id / "private" / TASK
         assert sorted(path.name for path in folder.glob("0*")) == ["00000005", "00000006"]
     reader = BlobReader(consortium.stores["Org1MSP"], consortium.stores)
@@ -113,7 +115,7 @@ def test_cleanup_of_an_ended_task_resumes_after_the_process_is_killed(consortium
             me.run(TASK)
     me.run(TASK)
     me.close()
-    assert blobs(consortium, "Org1MSP") == named(consortium, first=4) | {best(consortium, before=4)}
+    assert blobs(consortium, "Org1MSP") == named(consortium, first=4) | best(consortium)
     assert blobs(consortium, "Org2MSP") >= named(consortium, first=1)
 
 
@@ -133,7 +135,7 @@ def test_store_that_refuses_deletion_causes_one_warning_and_is_cleaned_up_later(
     me = consortium.participant("Org1MSP", keep="horizon")
     me.run(TASK)
     me.close()
-    assert blobs(consortium, "Org1MSP") == named(consortium, first=5) | {best(consortium, before=5)}
+    assert blobs(consortium, "Org1MSP") == named(consortium, first=5) | best(consortium)
 
 
 def test_a_store_of_two_organisations_is_never_cleared(consortium, caplog):
@@ -161,7 +163,7 @@ def test_retention_keeps_a_blob_that_another_task_refers_to(consortium):
     consortium.create_task(**PLAIN, rounds=5)
     consortium.run([consortium.participant(msp_id, keep="horizon", on_step=start) for msp_id in ORGANISATIONS])
     for msp_id in ORGANISATIONS:
-        assert blobs(consortium, msp_id) == named(consortium, first=4) | {best(consortium, before=4), *started}
+        assert blobs(consortium, msp_id) == named(consortium, first=4) | best(consortium) | {*started}
 
 
 @pytest.mark.parametrize("stored", ["as written", "missing", "damaged"])
@@ -173,9 +175,9 @@ def test_retention_keeps_the_models_of_an_ended_task_that_computed_the_same(tmp_
     with lone_participant(tmp_path) as me:
         train("short", 3)
         if stored == "missing":
-            (tmp_path / "private" / "short" / "kept.json").unlink()
+            (tmp_path / "private" / ".kept" / "short.json").unlink()
         elif stored == "damaged":
-            (tmp_path / "private" / "short" / "kept.json").write_text("{")
+            (tmp_path / "private" / ".kept" / "short.json").write_text("{")
         train("long", 7)
         models = me.ledger.models("long")
 
@@ -192,9 +194,9 @@ def test_a_late_validator_attests_what_is_within_the_horizon(consortium):
     def cleared():
         if ledger.latest_model(TASK).j < 5:
             return False
-        kept = named(consortium, first=4)
+        kept = named(consortium, first=4)  # Models 1 and 2 can be among the best, and then stay with their states.
         return all(
-            kept <= blobs(consortium, msp_id) and len(blobs(consortium, msp_id)) <= len(kept) + 3 for msp_id in trainers
+            kept <= blobs(consortium, msp_id) and len(blobs(consortium, msp_id)) <= len(kept) + 4 for msp_id in trainers
         )
 
     consortium.run([consortium.participant(msp_id, keep="horizon") for msp_id in trainers], until=cleared)

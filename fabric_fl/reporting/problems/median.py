@@ -9,29 +9,41 @@ from fabric_fl.reporting.problems.problem import TaskProblem
 from fabric_fl.reporting.problems.wording import rounds_of
 from fl_chaincode.records import Task
 
-_REASON = "The median of two updates is their mean, so one member can then move the model as far as it likes."
-
 
 def median_notice(task: Task) -> str:
     """Return a warning for the creator of a task that allows such a round; otherwise ""."""
-    if not _is_too_few(task, task.min_updates):
+    if task.aggregation.rule != "median" or task.min_updates >= _safe_minimum(task):
         return ""
-    return f"{task.id} uses `median`, but its `min_updates` is {task.min_updates}. {_REASON} {_remedy(task)}"
+    return (
+        f"{task.id} uses `median`, and its `min_updates` of {task.min_updates} allows {_too_few(task)}. {_advice(task)}"
+    )
 
 
 def median_of_two(evidence: Evidence) -> Iterator[TaskProblem]:
     """Yield a problem if a task has had such rounds."""
     task = evidence.task
-    if models := [model for model in evidence.models if _is_too_few(task, len(model.included))]:
-        finding = f"The rule `median` had fewer than three updates in {rounds_of(models)}. {_REASON}"
-        yield TaskProblem("median-of-two", (), finding, _remedy(task), is_current=models[-1] is evidence.models[-1])
+    if task.aggregation.rule != "median":
+        return
+    senders = {group[0] for group in task.groups} or set(task.trainers)  # A masking group counts once.
+    models = [each for each in evidence.models if len(senders.intersection(each.included)) < task.aggregation.groups]
+    if models:
+        finding = f"The rule `median` had {_too_few(task)} in {rounds_of(models)}."
+        yield TaskProblem("median-of-two", (), finding, _advice(task), is_current=models[-1] is evidence.models[-1])
 
 
-def _is_too_few(task: Task, updates: int) -> bool:
-    # Under masks, the rule compares groups, and no round is committed with too few of them.
-    return task.aggregation.rule == "median" and task.masking is None and updates < task.aggregation.groups
+def _safe_minimum(task: Task) -> int:
+    """Return the lowest `min_updates` that two updates, or two masking groups, cannot reach."""
+    return sum(sorted(map(len, task.groups))[-2:] or (1, 1)) + 1
 
 
-def _remedy(task: Task) -> str:
-    trainers = ", and at least three trainers in each round" if _is_too_few(task, task.k) else ""
-    return f"To make rounds wait for a third update, create a task with `min_updates` set to 3{trainers}."
+def _too_few(task: Task) -> str:
+    return f"fewer than three {'updates' if task.masking is None else 'groups'}"
+
+
+def _advice(task: Task) -> str:
+    least = _safe_minimum(task)
+    trainers = ", and at least as many trainers in each round" if task.k < least else ""
+    return (
+        "The median of two is their mean, so it does not stop a liar. To make rounds wait for a third, create a task "
+        f"with `min_updates` set to {least}{trainers}."
+    )

@@ -26,7 +26,8 @@ each_round() {
     | (.number | int) as $n | one($models[0][] | select(.round == $n)) as $model
     | one($scores.rounds[] | select(.round == $n)).settlement as $settlement
     | [$attestations[][] | select(.attestation | .round == $n and .attempt == $model.attempt
-        and .result == $model.result and .model == $model.digest)] as $agreeing | '"$1"
+        and .result == $model.result and .model == $model.digest and .state == $model.state
+        and (.included | sort) == ($model.included | sort) and .refused == $model.refused and .lengths == $model.lengths)] as $agreeing | '"$1"
 }
 
 # 1. Each included update and each model has the digest that the ledger records.

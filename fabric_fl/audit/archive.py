@@ -138,22 +138,17 @@ def read(path: Path) -> Archive:
         return _read_and_check_archive(path, file)
 
 
-def require_whole(path: Path) -> None:
-    """Reject a file that is empty, compressed or cut short, because nothing about a task follows from that.
-
-    Raises:
-        FabricFLError: The file is not a whole export (FL-AUDIT-FILE).
-    """
+def incompleteness(path: Path) -> str:
+    """Return what to say of a file that is empty, compressed or cut short, which is no sign of a forgery; else ""."""
     size = path.stat().st_size
     with path.open("rb") as file:
         start = file.read(len(MANIFEST))
         if start.startswith(_COMPRESSED):
-            raise FabricFLError(f"{path} is compressed", code="FL-AUDIT-FILE", remedy="Unpack it to a .tar file.")
+            return "it is compressed, so unpack it to a .tar file"
         file.seek(0)
         is_cut = MANIFEST.encode().startswith(start) and size < _least_size(file)
-    if is_cut:
-        fault = f"is incomplete: it ends after {size:,} bytes" if size else "is empty"
-        raise FabricFLError(f"{path} {fault}", code="FL-AUDIT-FILE", remedy="Copy or export it again.")
+    fault = f"is incomplete, and ends after {size:,} bytes" if size else "is empty"
+    return f"it {fault}, so copy or export it again" if is_cut else ""
 
 
 def _least_size(file: BinaryIO) -> int:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -17,7 +18,8 @@ from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound
 from fabric_fl.blobs import BlobCorruptError, BlobReader, BlobStoreError, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
-from fl_chaincode.records import COMMITTED, RUNNING
+from fabric_fl.reporting.verdict import Gap, TaskVerdict
+from fl_chaincode.records import COMMITTED
 
 _EXPIRED_REASON = "its blobs are not kept any more"
 _WITHHELD_REASON = "its updates were left out, because the organisation that exported the task does not validate it"
@@ -35,6 +37,8 @@ class UncheckedRound:
         why: What the export lacks.
         dissents: Attestations whose result differs from the committed one. The export does not show which of the
             results is correct.
+        gap: The kind of that lack.
+        freed_by: The organisations that have freed its files, as the exporter says.
     """
 
     number: int
@@ -42,6 +46,8 @@ class UncheckedRound:
     committed: str
     why: str
     dissents: tuple[Finding, ...] = ()
+    gap: Gap = "missing"
+    freed_by: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -54,6 +60,7 @@ class Recomputed:
         uncommitted: Results of checking the aborted and unfinished rounds.
         findings: Failed checks that concern the whole task or a round in `unchecked`.
         has_ended: Whether the task had ended, and all its rounds were settled, by the last block.
+        warnings: The withdrawal, replacement and revocations that the blocks have.
     """
 
     rounds: tuple[RoundReplay, ...] = ()
@@ -61,6 +68,7 @@ class Recomputed:
     uncommitted: tuple[UncommittedRound, ...] = ()
     findings: tuple[Finding, ...] = ()
     has_ended: bool = False
+    warnings: tuple[str, ...] = ()
 
 
 def recompute(
@@ -81,18 +89,18 @@ def recompute(
     Raises:
         BlobStoreError: The recomputed models cannot be written.
     """
-    task, excuses = about["task"], _claimed_reasons(about)
+    task = about["task"]
     findings: list[Finding] = []
     rounds: list[RoundReplay] = []
     unchecked: dict[int, UncheckedRound] = {}
     uncommitted: list[UncommittedRound] = []
     committed: list[tuple[int, int]] = []
     models: dict[int, str] = {}
-    has_ended = False
+    state = TaskVerdict(task, (), 0, has_ended=False)
     try:
         ledger.task(task)  # raises for an unknown task, which `rounds` does not
         head = ledger.head(task)
-        has_ended = head.status != RUNNING and not head.unsettled
+        state = TaskVerdict.read(ledger, task)
         committed = [(round_.number, round_.j) for round_ in ledger.rounds(task) if round_.status == COMMITTED]
         models |= {number: ledger.unmarked().model(task, j).digest for number, j in committed}
         if about["blobs"]:
@@ -100,22 +108,18 @@ def recompute(
             for replayed in reported(replay.rounds(), head.round, "checked {} rounds", notify):
                 if isinstance(replayed, UncommittedRound):
                     uncommitted.append(replayed)
-                elif replayed.recomputed is None and (str(replayed.number) in excuses or replayed.past):
+                elif replayed.recomputed is None and (excused := _excused(replayed, about)):
                     wrong = [each for each in replayed.findings if each.what != "blob"]
                     findings += [replace(each, where=f"round {replayed.number}") for each in wrong]
-                    unchecked[replayed.number] = UncheckedRound(
-                        replayed.number,
-                        replayed.j,
-                        replayed.committed,
-                        excuses.get(str(replayed.number), _EXPIRED_REASON),
-                        replayed.dissents,
-                    )
+                    unchecked[replayed.number] = excused
                 else:
                     rounds.append(replayed)
             findings += replay.task_findings
     except (LedgerRefused, LedgerFormatError) as error:
         findings.append(Finding("task", None, str(error)))
-    except (BlobCorruptError, BlobUnavailableError, BlobError) as error:
+    except BlobUnavailableError as error:  # The initial model is missing.
+        findings.append(Finding("blob", None, str(error)))
+    except (BlobCorruptError, BlobError) as error:
         findings.append(Finding("task", None, str(error)))
     except FabricFLError:
         raise  # a local failure is not a finding
@@ -125,20 +129,21 @@ def recompute(
         _log.info("the records of %s could not be checked", task, exc_info=True)
         findings.append(Finding("task", None, f"its records are malformed: {error!r}"))
     why = "its initial model cannot be read" if about["blobs"] else "the file has no blobs"
+    gap: Gap = "missing" if about["blobs"] else "no-blobs"
     done = {round_.number for round_ in rounds}
     rest = [
-        unchecked.get(number) or UncheckedRound(number, j, models.get(number, ""), why)
+        unchecked.get(number) or UncheckedRound(number, j, models.get(number, ""), why, gap=gap)
         for number, j in committed
         if number not in done
     ]
-    return Recomputed(tuple(rounds), tuple(rest), tuple(uncommitted), tuple(findings), has_ended)
+    return Recomputed(tuple(rounds), tuple(rest), tuple(uncommitted), tuple(findings), state.has_ended, state.warnings)
 
 
-def _claimed_reasons(about: Mapping[str, Any]) -> dict[str, str]:
-    """Return the manifest's reasons why rounds lack their files, by the rounds' numbers as text."""
-    freed = {
-        number: f"the exporter says that {listed(names)} freed its files"
-        for number, names in about.get("freed", {}).items()
-        if names
-    }
-    return freed | dict.fromkeys(map(str, about.get("withheld", ())), _WITHHELD_REASON)
+def _excused(round_: RoundReplay, about: Mapping[str, Any]) -> UncheckedRound | None:
+    """Return a round that lacks files with the reason that the manifest or the horizon gives; None if there is none."""
+    unchecked = partial(UncheckedRound, round_.number, round_.j, round_.committed, dissents=round_.dissents)
+    if round_.number in about.get("withheld", ()):
+        return unchecked(_WITHHELD_REASON, gap="withheld")
+    if names := about.get("freed", {}).get(str(round_.number)):
+        return unchecked(f"the exporter says that {listed(names)} freed its files", gap="freed", freed_by=tuple(names))
+    return unchecked(_EXPIRED_REASON, gap="horizon") if round_.past else None

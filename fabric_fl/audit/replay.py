@@ -7,6 +7,7 @@ records are private; they are checked against their earlier hashes.
 
 from __future__ import annotations
 
+import tempfile
 from collections import deque
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -27,7 +28,7 @@ from fabric_fl.audit.exchanges import check_exchanges
 from fabric_fl.audit.finding import Finding
 from fabric_fl.audit.freed import FreedFiles
 from fabric_fl.audit.recomputation import Recomputation, RoundStart, TaskInputs, check_by_kind
-from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound
+from fabric_fl.audit.replay_result import RoundReplay, TaskReplay, UncommittedRound, for_verdict
 from fabric_fl.audit.round_context import RoundContext
 from fabric_fl.blobs import BlobReader
 from fabric_fl.learning.registry import require_kind
@@ -35,6 +36,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import ScoredRound, SubmittedUpdate
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
+from fabric_fl.reporting.verdict import RecomputedRound
 from fl_chaincode.incentives.settlement import cumulative_record_type
 from fl_chaincode.incentives.standing_rule import CumulativeScores
 from fl_chaincode.records import ABORTED, COMMITTED, RUNNING, Escrow, Head, Merit, Model, Round, Standing, Task
@@ -83,6 +85,15 @@ def replay_task(ledger: FLLedger, reader: BlobReader, task_id: str, directory: P
         uncommitted=tuple(replayed for replayed in rounds if isinstance(replayed, UncommittedRound)),
         findings=tuple(running.task_findings),
     )
+
+
+def recomputed_rounds(
+    ledger: FLLedger, reader: BlobReader, task_id: str, number: int | None = None
+) -> Iterator[RecomputedRound]:
+    """Recompute round `number`, or all rounds, for a verdict. The errors are those of `replay_task`."""
+    with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
+        running = Replay(ledger, reader, task_id, Path(folder))
+        yield from for_verdict(running.rounds() if number is None else [running.round(number)], running.task_findings)
 
 
 class Replay:

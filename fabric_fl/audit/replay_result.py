@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
 from fabric_fl.audit.finding import Finding
-
-IDENTICAL, DIFFERS, NOT_RECOMPUTED = "identical", "differs", "not recomputed"
-"""Outcomes of a replay: everything matches; a record is wrong; or no error was found, but something went unchecked."""
+from fabric_fl.reporting.verdict import DIFFERS, IDENTICAL, NOT_RECOMPUTED, Gap, RecomputedRound
 
 
 @dataclass(frozen=True)
@@ -130,3 +129,30 @@ class TaskReplay:
         if not self.rounds and self.outcome != DIFFERS:
             return None
         return self.outcome == IDENTICAL
+
+
+def for_verdict(
+    rounds: Iterable[RoundReplay | UncommittedRound], task_findings: Iterable[Finding] = ()
+) -> Iterator[RecomputedRound]:
+    """Yield what a verdict needs of each round, and then of the task's accounts, which are read only then."""
+    for round_ in rounds:
+        remarks = tuple(map(str, (*round_.findings, *round_.remarks)))
+        blamed = tuple(dict.fromkeys(each.organisation for each in round_.findings if each.organisation))
+        if isinstance(round_, UncommittedRound):
+            outcome = DIFFERS if round_.findings else round_.status
+            yield RecomputedRound(round_.number, "", "", outcome, remarks, blamed=blamed)
+        else:
+            digests = round_.committed, round_.recomputed or ""
+            yield RecomputedRound(
+                round_.number, *digests, round_.outcome, remarks, _gap(round_), round_.freed_by, blamed
+            )
+    if remarks := tuple(map(str, task_findings)):
+        yield RecomputedRound(0, "", "", DIFFERS, remarks)
+
+
+def _gap(round_: RoundReplay) -> Gap | None:
+    if round_.past:
+        return "horizon"
+    if round_.freed_by:
+        return "freed"
+    return "missing" if any(finding.what == "blob" for finding in round_.findings) else None

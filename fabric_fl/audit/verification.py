@@ -15,7 +15,7 @@ from typing import Any
 
 from cryptography import x509
 
-from fabric_fl.audit.archive import MANIFEST, Archive, read
+from fabric_fl.audit.archive import MANIFEST, Archive, incompleteness, read
 from fabric_fl.audit.chain import Chain, ChainBroken, NewerRulesError, TemporarySpaceError
 from fabric_fl.audit.changes import changed_blob
 from fabric_fl.audit.coverage import Recomputed, UncheckedRound, recompute
@@ -24,10 +24,11 @@ from fabric_fl.audit.export_blocks import block_files, read_blocks
 from fabric_fl.audit.finding import Finding, FirstFindings
 from fabric_fl.audit.progress import Notify, reported
 from fabric_fl.audit.rebuilt_state import derived_ledger
-from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound
+from fabric_fl.audit.replay_result import RoundReplay, UncommittedRound, for_verdict
 from fabric_fl.audit.roots import compare_roots, fingerprint, root_certificates
 from fabric_fl.blobs import BlobCorruptError, BlobReader, BlobStore, BlobStoreError
 from fabric_fl.ledger import FLLedger
+from fabric_fl.reporting.verdict import NOT_RECOMPUTED, RecomputedRound, TaskVerdict
 from hlf.ledger.kvledger import LedgerCorrupt
 
 _BLOB = re.compile("blobs/[0-9a-f]{64}")
@@ -54,6 +55,7 @@ class Verification:
         tip_time: The time that clients stated in the last block. Nothing later is covered, such as a revocation.
         has_ended: Whether the task had ended, and all its rounds were settled, by the last block. If not, it was still
             running, or the exporter has left out its end.
+        warnings: Sentences that say that the result was withdrawn or replaced, or its data revoked, by the last block.
     """
 
     about: Mapping[str, Any]
@@ -68,12 +70,31 @@ class Verification:
     unjudged: Mapping[tuple[str, str], int] = field(default_factory=dict)
     tip_time: datetime.datetime | None = None
     has_ended: bool = False
+    warnings: tuple[str, ...] = ()
 
     @property
     def holds(self) -> bool:
-        """Whether the export passed all audit checks. Rounds that could not be recomputed are not covered."""
+        """Whether the export passed all checks, and lacks no blob without a reason. `unchecked` is not covered."""
         wrong = self.findings or any(round_.findings for round_ in self.uncommitted)
         return not wrong and all(round_.identical for round_ in self.rounds)
+
+    @property
+    def verdict(self) -> TaskVerdict:
+        """The verdict on the export's task, as `fabric-fl audit verify` prints it."""
+        unchecked = (
+            RecomputedRound(each.number, each.committed, "", NOT_RECOMPUTED, (), each.gap, each.freed_by)
+            for each in self.unchecked
+        )
+        rounds = (*for_verdict((*self.rounds, *self.uncommitted)), *unchecked)
+        return TaskVerdict(
+            task=str(self.about.get("task", "any task")),
+            rounds=tuple(sorted(rounds, key=lambda each: each.number)),
+            committed=len(self.rounds) + len(self.unchecked),
+            has_ended=self.has_ended,
+            warnings=self.warnings,
+            faults=tuple(str(finding) for finding in self.findings if finding.what != "blob"),
+            is_export=True,
+        )
 
 
 def verify(
@@ -92,6 +113,8 @@ def verify(
         NewerRulesError: The ledger needs a later release of fabric-fl, and nothing was wrong up to that block.
         TemporarySpaceError: There is no disk space to rebuild the ledger.
     """
+    if fault := incompleteness(path):
+        return Verification({}, findings=(Finding("file", None, fault),))
     archive = read(path)
     if archive.findings:
         return Verification(archive.about, findings=archive.findings)
@@ -157,6 +180,7 @@ def _verify_blocks_and_rounds(
         unjudged=dict(chain.unjudged),
         tip_time=chain.tip_time,
         has_ended=done.has_ended,
+        warnings=done.warnings,
     )
 
 

@@ -18,7 +18,13 @@ from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
-from fabric_fl.cli.support.verify_output import rounds_phrase, verified_rows, verified_value
+from fabric_fl.cli.support.verify_output import (
+    escape_control_characters,
+    rounds_phrase,
+    verified_rows,
+    verified_status,
+    verified_value,
+)
 from fabric_fl.ledger.display_names import called, joined
 
 
@@ -72,6 +78,7 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
     from fabric_fl.audit import replay_task
     from fabric_fl.cli.support import replay_output
     from fabric_fl.reporting.masking_notice import privacy
+    from fabric_fl.reporting.verdict import TaskVerdict
 
     # Recomputed models are only compared, so a temporary directory is enough.
     with (
@@ -79,15 +86,16 @@ def audit_task(task: str, profile: Path, out: Output) -> None:
         open_session(profile) as session,
         tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder,
     ):
-        outcome = replay_task(session.ledger, session.reader, task, Path(folder))
         specification = session.ledger.task(task)
+        before = TaskVerdict.read(session.ledger, task)
+        outcome = replay_task(session.ledger, session.reader, task, Path(folder))
+    verdict = replay_output.with_replay(before, outcome)
     if specification.masking is not None:
         click.echo(privacy(specification), err=True)
-    out.table(replay_output.COLUMNS, replay_output.rows(outcome), replay_output.replay_json(outcome))
-    for sentence in replay_output.sentences(outcome):
-        click.echo(sentence, err=True)
-    click.echo(replay_output.verdict(outcome), err=True)
-    sys.exit(replay_output.status(outcome))
+    out.table(replay_output.COLUMNS, replay_output.rows(outcome), replay_output.replay_json(outcome, verdict))
+    for sentence in (*verdict.warnings, *verdict.notes, verdict.sentence):
+        click.echo(escape_control_characters(sentence), err=True)
+    sys.exit(replay_output.status(verdict))
 
 
 @audit.command("export")
@@ -140,21 +148,19 @@ def export_(task: str, file: Path, no_blobs: bool, until_task_end: bool, profile
 def verify_(file: Path, roots: Path | None, out: Output) -> None:
     """Verify an export, without network, ledger or TensorFlow.
 
-    The exit code is 1 if the file does not pass a check, and 4 if the checks could not be made.
+    The exit code is 1 if the file does not pass a check. It is 3 if nothing is known to be wrong, but blobs are
+    missing without a reason, and 4 if the checks could not be made.
     """
     from fabric_fl.audit import verify
-    from fabric_fl.audit.archive import require_whole
     from fabric_fl.audit.roots import read_roots
 
     with reserving_status_1():
         trusted = None if roots is None else read_roots(roots)
-        require_whole(file)
         checked = verify(file, trusted, notify=_print_progress)
     out.table(
         ("WHAT", "WHERE", "WHO", "RESULT"), verified_rows(checked, compare=roots is None), verified_value(checked)
     )
-    if not checked.holds:
-        sys.exit(1)
+    sys.exit(verified_status(checked))
 
 
 @audit.command("replay")

@@ -10,27 +10,10 @@ from typing import Any, Protocol
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.devices import Device, LastRound
+from fabric_fl.reporting.verdict import RecomputedRound
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.workspace.actions import OrganisationConnection
 from fl_chaincode.records import Motion, Task
-
-
-@dataclass(frozen=True)
-class RecomputedRound:
-    """The result of recomputing one round.
-
-    Attributes:
-        committed: The model's digest on the ledger; "" where the round committed none.
-        recomputed: Digest of the recomputed model; "" if there is none.
-        outcome: identical, differs, or not recomputed; for an uncommitted round, its status.
-        remarks: Sentences about failed checks and dissenting validators.
-    """
-
-    number: int
-    committed: str
-    recomputed: str
-    outcome: str
-    remarks: tuple[str, ...]
 
 
 @dataclass(frozen=True)

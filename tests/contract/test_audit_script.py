@@ -147,6 +147,18 @@ def elected(tmp_path):
     return tmp_path
 
 
+@pytest.mark.parametrize(
+    "change",
+    [{"included": [ORG1]}, {"refused": {ORG3: "FL-BLOB-SIZE"}}, {"state": "0" * 64}, {"lengths": {"usual": "1"}}],
+)
+def test_a_model_fails_whose_record_differs_from_what_was_attested(elected, change):
+    edit(elected / "models.json", lambda models: models[1].update(change))
+
+    status, lines = audit(elected)
+
+    assert (status, "DIFFERS round 1: only [] attested the committed result" in lines) == (1, True)
+
+
 def test_a_quorum_below_the_tasks_fails_unless_a_quorum_has_elected_it(elected):
     assert audit(elected)[0] == 3
 

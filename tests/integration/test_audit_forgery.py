@@ -371,7 +371,7 @@ def test_a_validators_export_names_expired_blobs_and_the_rounds_that_need_them(
     assert lost.digest in first.findings[0].message
     assert second.identical  # from the first model, which the export holds instead
     assert not verification.holds
-    (line,) = [line for line in run("verify", path, code=1).splitlines() if line.startswith("missing")]
+    (line,) = [line for line in run("verify", path, code=3).splitlines() if line.startswith("missing")]
     assert lost.digest[:16] in line
 
 
@@ -454,13 +454,14 @@ def test_an_export_that_claims_blobs_but_has_none_is_a_finding(exported: Exporte
     files = {name: content for name, content in exported.files.items() if not name.startswith("blobs/")}
     archive.write(tmp_path / "none.tar", exported.about, files)
     verification = verify(tmp_path / "none.tar")
-    assert [finding.what for finding in verification.findings] == ["task"]
+    assert [finding.what for finding in verification.findings] == ["blob"]
 
 
 def test_the_recipient_is_told_if_an_exporter_cuts_off_the_tasks_end(exported: Exported, tmp_path: Path) -> None:
     cut = exported.resealed(tmp_path / "cut.tar", exported.blocks[: exported.block])
-    verdict = run("verify", cut).splitlines()[-1]
-    assert "1 of 1 committed rounds were recomputed; the task had not ended" in verdict
+    *_, note, verdict = run("verify", cut).splitlines()
+    assert "The task had not ended" in note
+    assert "1 of 1 committed rounds were recomputed" in verdict
     assert f"Revocations and anything else after block {exported.block - 1} of 20" in verdict
     assert verify(exported.path).has_ended
 

@@ -10,6 +10,7 @@ from standing import COMMAND
 from waiting import wait_for
 
 from fabric_fl.cli import main
+from fabric_fl.jobs.kept_models import KeptRecord
 
 FREED = "Org1MSP and Org2MSP"
 
@@ -40,14 +41,14 @@ def test_the_command_and_the_service_free_a_task_and_audits_say_so(tmp_path):
         (private / "participant.serve" / "ended.json").write_text(json.dumps({f"old/{tasks.digests('old')[-1]}": 0}))
         with subprocess.Popen([COMMAND, "participant", "serve", "--monitor", "off", "--profile", operator]) as service:
             try:
-                wait_for((private / ".freed" / "old.json").exists, 120)
+                wait_for(lambda: (record := KeptRecord.read(private, "old")) and record.is_freed, 120)
             finally:
                 service.terminate()
 
         for folder in (first, guest):
             audited = run(folder, "audit", "old")
             assert audited.exit_code == 3
-            assert f"not kept: {FREED} freed the files of rounds 1 to 2" in audited.stderr
+            assert f"Rounds 1 to 2 could not be recomputed, because {FREED} freed the files" in audited.stderr
 
         assert run(first, "audit", "export", "old", tmp_path / "old.tar").exit_code == 0
     verified = run(first, "audit", "verify", tmp_path / "old.tar")

@@ -98,7 +98,7 @@ def test_a_task_is_created_in_the_browser_and_its_downloaded_audit_file_verifies
         page.get_by_role("link", name="Round 2").click()
         page.get_by_text("The validators got 2 different results.").wait_for()
         page.get_by_role("button", name="Recompute this round").click()
-        page.get_by_text("1 of 1 models came out identical.").wait_for()
+        page.get_by_text("1 of 3 committed rounds were recomputed, and no fault was found.").wait_for()
 
         with page.expect_download() as download:
             page.get_by_role("link", name="Download the audit file").click()

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any
 
 from fabric_fl._text import count_of
-from fabric_fl.reporting.caveat import NOT_PROVEN
 
 if TYPE_CHECKING:
     from fabric_fl.audit import Finding, Verification
+    from fabric_fl.reporting.verdict import TaskVerdict
 
 Row = tuple[object, object, object, object]
 
@@ -22,21 +22,31 @@ def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]
         verification: The result of verifying an export.
         compare: Whether the reader must still check the export's root certificates, because no trusted ones were given.
     """
-    for row in _detail_rows(verification):
+    verdict = verification.verdict
+    counts = f"{verification.blocks} blocks", f"{verification.transactions} tx"
+    rows: list[Row] = [
+        *_detail_rows(verification),
+        *(("warning", "", "", warning) for warning in verdict.warnings),
+        *(("note", "", "", note) for note in verdict.notes),
+        (_label(verdict), *counts, " ".join((verdict.sentence, *_limits(verification, compare=compare)))),
+    ]
+    for row in rows:
         yield tuple(escape_control_characters(cell) if isinstance(cell, str) else cell for cell in row)  # type: ignore[misc]
-    yield (
-        _verdict_label(verification),
-        f"{verification.blocks} blocks",
-        f"{verification.transactions} tx",
-        _verdict_scope(verification, compare),
-    )
+
+
+def verified_status(verification: Verification) -> int:
+    """Return the exit status: 1 if something is wrong, 3 if blobs are missing without a reason, and otherwise 0."""
+    if verification.verdict.wrong:
+        return 1
+    return 0 if verification.holds else 3
 
 
 def verified_value(verification: Verification) -> dict[str, Any]:
     """Return the result of verifying an audit export as a dict for JSON output."""
     return {
         "holds": verification.holds,
-        "recomputed": bool(verification.tip) and not verification.unchecked,
+        "recomputed": bool(verification.tip) and not verification.verdict.gaps,
+        "verdict": verification.verdict.to_json(),
         "about": dict(verification.about),
         "blocks": verification.blocks,
         "transactions": verification.transactions,
@@ -93,38 +103,19 @@ def escape_control_characters(text: str) -> str:
     return "".join(character if character.isprintable() else repr(character)[1:-1] for character in text)
 
 
-def _verdict_label(verification: Verification) -> str:
-    """Return the overall result of `audit verify` as a short label.
-
-    The label is "DOES NOT HOLD" if a check of the exported evidence failed, and "holds" if all passed. It is "the chain
-    holds" if the checks, including those of the ledger's blocks, passed but some rounds could not be recomputed.
-    """
-    if not verification.holds:
-        return "DOES NOT HOLD"
-    return "the chain holds" if verification.unchecked else "holds"
+def _label(verdict: TaskVerdict) -> str:
+    """Return the words with which the last line begins, and which scripts read."""
+    return {"differs": "DOES NOT HOLD", "identical": "holds"}.get(verdict.outcome, "the chain holds")
 
 
-def _verdict_scope(verification: Verification, compare: bool) -> str:
-    """Return a note on how many rounds `audit verify` recomputed, and on what a successful verification does not prove.
-
-    With `compare`, the note also asks the user to compare the exported root certificates with trusted ones. It is "" if
-    the verification stopped before it reached the rounds.
-    """
-    count = len(verification.rounds) + len(verification.unchecked)
-    if not verification.tip or not (verification.holds or count):  # The verification stopped early.
-        return ""
-    clauses = [
-        f"{len(verification.rounds)} of {count} committed rounds were recomputed" if count else "no round was committed"
-    ]
-    if verification.holds and not verification.has_ended:
-        clauses.append("the task had not ended, so its later rounds and payments are not covered")
+def _limits(verification: Verification, *, compare: bool) -> Iterator[str]:
+    """Yield sentences on what a file cannot show, unless it has failed a check."""
+    if verification.verdict.faults:
+        return
     if unjudged := sum(verification.unjudged.values()):
-        clauses.append(f"the audit did not judge {count_of(unjudged, 'transaction')} of other applications")
+        yield f"The audit did not judge {count_of(unjudged, 'transaction')} of other applications."
     if compare:
-        clauses.append("compare the roots above with those that you know")
-    if not verification.holds:
-        return "; ".join(clauses)
+        yield "Compare the roots above with those that you know."
     # No file can show that its chain is complete, so this is said whatever the exporter claims.
     dated = f" of {verification.tip_time:%Y-%m-%d}" if verification.tip_time else ""
-    later = f"Revocations and anything else after block {verification.blocks - 1}{dated} are not covered."
-    return f"{'; '.join(clauses)}. {later}" + (f" {NOT_PROVEN}" if count else "")
+    yield f"Revocations and anything else after block {verification.blocks - 1}{dated} are not covered."

@@ -17,9 +17,10 @@ from starlette.responses import FileResponse, RedirectResponse, Response
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.mirror import Snapshot
+from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.reporting.verdict import RecomputedRound, TaskVerdict
 from fabric_fl.web.auth.middleware import posted_form
-from fabric_fl.web.backend import Organisation, RecomputedRound
+from fabric_fl.web.backend import Organisation
 from fabric_fl.web.frame import Pages, person
 from fabric_fl.web.queries.records import require_json, require_record
 from fabric_fl.web.rendering import Page
@@ -61,6 +62,8 @@ class ProofPage(Page):
     """Running, finished or cancelled."""
     it: Recomputation | None
     """The newest recomputation; None if there has been none."""
+    verdict: TaskVerdict
+    """What follows from it, and from the ledger as it is now."""
 
 
 class Recomputations:
@@ -84,6 +87,10 @@ class Recomputations:
     def of(self, task: str) -> Recomputation | None:
         """Return the progress of a task's latest recomputation of rounds; None if there has been none."""
         return self._found.get(task)
+
+    def rounds_of(self, task: str) -> tuple[RecomputedRound, ...]:
+        """Return the rounds that a task's latest recomputation has examined so far."""
+        return found.done if (found := self.of(task)) else ()
 
     def start(self, task: str, number: int | None, rounds: int) -> None:
         """Start recomputing one or all rounds of a task in a background thread, unless that is already running.
@@ -120,17 +127,18 @@ class Recomputations:
         self._changed()
 
 
-def proof_routes(service: Service, pages: Pages, organisation: Organisation) -> list[Route]:
+def proof_routes(
+    service: Service, pages: Pages, organisation: Organisation, recomputations: Recomputations
+) -> list[Route]:
     """Return the routes that audit a task by recomputing its rounds, and that download its export for an auditor."""
-    recomputations = Recomputations(
-        organisation, service.changes.notify, lambda: service.changes.notify(immediately=True)
-    )
     exporting = threading.Lock()
 
     def answer(snapshot: Snapshot, request: Request) -> Page:
         task = request.path_params["task"]
         state = require_record(snapshot, Head, task).status
-        return ProofPage(task=task, state=state, it=recomputations.of(task))
+        it = recomputations.of(task)
+        verdict = TaskVerdict.read(mirrored_ledger(snapshot), task, it.done if it else ())
+        return ProofPage(task=task, state=state, it=it, verdict=verdict)
 
     async def begin(request: Request) -> Response:
         task = request.path_params["task"]

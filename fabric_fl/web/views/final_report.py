@@ -6,7 +6,7 @@ import base64
 import datetime
 import hashlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from html.parser import HTMLParser
 from typing import TYPE_CHECKING, Any
@@ -19,7 +19,6 @@ from fabric_fl.analyses.text.related_tasks import context_of
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.registry import kind_of, part_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.display_names import named
 from fabric_fl.ledger.status import Contribution
 from fabric_fl.reporting.best_model import BestModel, best_model
 from fabric_fl.reporting.contributions import Contributions, contributions
@@ -27,8 +26,9 @@ from fabric_fl.reporting.history import RoundMetrics, read_round_metrics
 from fabric_fl.reporting.joint_task_text import evaluation_sentence
 from fabric_fl.reporting.model_quality import Outcome, baseline_metrics, outcome_of, terms_of
 from fabric_fl.reporting.payments import Payment, split_payments
-from fabric_fl.reporting.retraction import warnings_about
+from fabric_fl.reporting.problems import TaskProblem, read_problems
 from fabric_fl.reporting.score_findings import read_score_findings
+from fabric_fl.reporting.verdict import RecomputedRound, TaskVerdict
 from fabric_fl.tabular.benefit.creation import why_no_benefit
 from fabric_fl.tasks.taskgroup import Question, curves_id
 from fabric_fl.web.charts.analysis_charts import Pictures, pictures
@@ -56,13 +56,14 @@ class ClosingReport:
         plot: The chart of the metric by which `outcome` judges the models.
         parts: Each organisation's MSP ID and contribution, the highest paid first.
         names: What the organisations are called, by MSP id.
+        verdict: What was recomputed, what is wrong, and the members' warnings.
+        problems: What has gone wrong in training.
         table: The results of an analysis; None for other kinds.
         own: A sentence that compares the federated model with one trained only on this organisation's data; "" unless
             the organisation chose to include it.
         benefit: A sentence on whether the federated model beats locally trained ones, or why that was not computed.
         began: The day of the task's creation; None if it is unknown.
         ended: The day of its newest model.
-        revoked: Warnings that the result was withdrawn or replaced, or is based on data whose use was revoked.
         sums: The sums over all records from which a browser can recompute an analysis; None if it cannot.
         curves: Survival curves that a separate task has computed; None if there are none.
         answer: The result of an analysis in words; None for other kinds.
@@ -80,12 +81,13 @@ class ClosingReport:
     plot: Plot | None
     parts: tuple[tuple[str, Contribution], ...]
     names: Mapping[str, str]
+    verdict: TaskVerdict
+    problems: Sequence[TaskProblem]
     table: Report | None = None
     own: str = ""
     benefit: str = ""
     began: datetime.date | None = None
     ended: datetime.date | None = None
-    revoked: tuple[str, ...] = ()
     sums: CommittedTotals | None = None
     curves: Report | None = None
     answer: Headline | None = None
@@ -186,6 +188,8 @@ def closing_report(
     ended_ms: int | None = None,
     findings: Findings | None = None,
     measured: Mapping[int, RoundMetrics] | None = None,
+    problems: Sequence[TaskProblem] | None = None,
+    recomputed: Iterable[RecomputedRound] = (),
 ) -> ClosingReport:
     """Build a task's final report from the ledger: its aim, result, contributions, payments and warnings.
 
@@ -199,6 +203,8 @@ def closing_report(
         findings: Whose contribution is low, or whose updates were useless. If None, this is derived from the scores on
             the ledger.
         measured: The metrics to draw, by round. If None, those of all rounds are read from the ledger.
+        problems: The task's problems. If None, they are read from the ledger.
+        recomputed: The rounds that an audit has examined.
 
     Raises:
         LedgerRefused: There is no such task.
@@ -242,7 +248,8 @@ def closing_report(
         benefit=benefit.title if benefit else why_no_benefit(ledger, record),
         began=_utc_date_from_ms(began_ms),
         ended=_utc_date_from_ms(ended_ms),
-        revoked=tuple(named(warning, names, ids=False) for warning in warnings_about(ledger, task)),
+        verdict=TaskVerdict.read(ledger, task, recomputed),
+        problems=read_problems(ledger, task) if problems is None else problems,
         sums=None if table is None or model is None else _committed_sums(record, model, table),
         curves=curves,
         answer=None if table is None else headline(record, table, context_of(ledger, record, curves)),

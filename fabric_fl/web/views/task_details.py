@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -18,11 +18,13 @@ from fabric_fl.ledger.waiting import waits_or_stop
 from fabric_fl.reporting.history import round_metrics, single_site_metrics
 from fabric_fl.reporting.metric_rounding import Rounding
 from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.verdict import RecomputedRound
 from fabric_fl.tasks.taskgroup import Question, has_rounded_counts, name_of
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages, paging_position
 from fabric_fl.web.queries.findings import recent_findings
 from fabric_fl.web.queries.measurements import measurements, rounding_of
+from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.queries.questions import times_of
 from fabric_fl.web.queries.records import records_under
 from fabric_fl.web.rendering import Page
@@ -132,8 +134,13 @@ def rounds_page(snapshot: Snapshot, caller: Caller, name: str, first: int | None
     )
 
 
-def detail_routes(service: Service, pages: Pages) -> list[Route]:
-    """Return the routes of a task's detail pages, and of its report as a file."""
+def detail_routes(
+    service: Service, pages: Pages, recomputed: Callable[[str], Sequence[RecomputedRound]] = lambda _: ()
+) -> list[Route]:
+    """Return the routes of a task's detail pages, and of its report as a file.
+
+    `recomputed` returns the rounds of a task that the page Proof has examined.
+    """
 
     def rounds(snapshot: Snapshot, request: Request) -> Page:
         return rounds_page(snapshot, service.caller, request.path_params["task"], paging_position(request))
@@ -153,6 +160,8 @@ def detail_routes(service: Service, pages: Pages) -> list[Route]:
             ended_ms=ended_ms,
             findings=recent_findings(snapshot, name),
             measured=measurements(snapshot, name),
+            problems=problems_of(snapshot, name),
+            recomputed=recomputed(name),
         )
         if organisation is not None:
             with suppress(FabricFLError):  # If no store can be reached, the rest of the report is still true.

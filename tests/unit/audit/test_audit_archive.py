@@ -175,7 +175,7 @@ def test_a_manifest_that_would_fill_the_memory_is_not_parsed(tmp_path: Path) -> 
 
 
 def test_only_streamed_files_may_exceed_the_size_limit_of_members(tmp_path: Path) -> None:
-    for name, complaint in (("blocks/00000000.block", "not a manifest"), ("blobs/" + "a" * 64, "the header of blobs")):
+    for name, complaint in (("blocks/00000000.block", "not a manifest"), ("blobs/" + "a" * 64, "it is incomplete")):
         listed = [{"name": name, "sha256": "0" * 64, "size": (1 << 27) + 1}]
         with_manifest(tmp_path / "large.tar", json.dumps({**ABOUT, "files": listed}, sort_keys=True).encode())
         assert complaint in verify(tmp_path / "large.tar").findings[0].message
@@ -246,8 +246,8 @@ def test_an_export_without_blocks_does_not_hold(tmp_path: Path, height: int) -> 
 
 def test_an_empty_cut_or_compressed_export_is_not_called_changed(path: Path, tmp_path: Path, call: Any) -> None:
     whole, copy = path.read_bytes(), tmp_path / "copy.tar"
-    cut = {whole[:size]: (4, "is incomplete") for size in (100, 600, len(whole) // 2, len(whole) - 1)}
-    others = {b"": (4, "is empty"), gzip.compress(whole): (4, "is compressed"), whole[:-1] + b"x": (1, "been changed")}
+    cut = {whole[:size]: (1, "is incomplete") for size in (100, 600, len(whole) // 2, len(whole) - 1)}
+    others = {b"": (1, "is empty"), gzip.compress(whole): (1, "is compressed"), whole[:-1] + b"x": (1, "been changed")}
     for content, (status, fault) in (cut | others).items():
         copy.write_bytes(content)
         done = call("audit", "verify", copy)

@@ -95,7 +95,8 @@ def test_an_export_of_banks_with_another_application_holds(bank_export):
     verdict = done.stdout.splitlines()[-1]
     assert (done.exit_code, verdict.split()[0]) == (0, "holds")
     # The insurer's application has four approvals, a definition and six calls.
-    assert "4 of 4 committed rounds were recomputed; the audit did not judge 11 transactions of other" in verdict
+    assert "4 of 4 committed rounds were recomputed" in verdict
+    assert "The audit did not judge 11 transactions of other" in verdict
 
 
 def test_in_that_export_the_other_applications_flags_change_nothing(bank_export):

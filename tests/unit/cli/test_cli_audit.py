@@ -15,7 +15,10 @@ from fabric_fl.audit import leave_out
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.reporting.caveat import NOT_PROVEN
 
-HOLDS = f"Verdict: {TASK} holds: its one round was recomputed and gives the same model, to the last bit. {NOT_PROVEN}\n"
+HOLDS = (
+    f"Verdict: {TASK} holds: 1 of 1 committed rounds were recomputed, and gave the same models, to the last bit. "
+    f"{NOT_PROVEN}\n"
+)
 
 
 @pytest.fixture
@@ -46,11 +49,12 @@ def test_an_unknown_task_is_a_failure_to_check_and_not_a_difference(call: Any) -
 
 @pytest.mark.parametrize(("error", "status"), [(MemoryError, 4), (KeyboardInterrupt, 130)])
 def test_an_audit_that_breaks_off_is_not_a_difference(
-    call: Any, monkeypatch: pytest.MonkeyPatch, error: type[BaseException], status: int
+    call: Any, consortium: Consortium, monkeypatch: pytest.MonkeyPatch, error: type[BaseException], status: int
 ) -> None:
     def break_off(*_: object) -> None:
         raise error
 
+    consortium.create_task()
     monkeypatch.setattr("fabric_fl.audit.replay_task", break_off)
     assert call("audit", TASK).exit_code == status
 
@@ -72,7 +76,7 @@ def test_audit_names_the_validators_that_committed_a_wrong_sum(
     done = call("audit", TASK)
     sentence = "round 1 is the first that differs; the difference comes from Org2MSP, Org3MSP"
     assert done.exit_code == 1
-    assert done.stderr == f"{sentence}\nVerdict: {TASK} does not hold.\n"
+    assert done.stderr == f"R{sentence[1:]}.\nVerdict: {TASK} does not hold.\n"
     assert "Org2MSP: has attested a result that does not follow from the updates" in done.stdout
 
     answer = json.loads(call("audit", TASK, "--format", "json").stdout)
@@ -95,8 +99,8 @@ def test_an_expired_blob_is_not_called_a_difference(call: Any, consortium: Conso
     done = call("audit", TASK)
     assert done.exit_code == 3
     assert done.stderr == (
-        "not recomputed, because blobs have expired or cannot be read: round 1; nothing is known to differ\n"
-        f"Verdict: nothing is known to be wrong, but only 0 of 1 rounds of {TASK} were recomputed.\n"
+        "Round 1 could not be recomputed, because files are missing or cannot be read.\n"
+        f"Verdict: {TASK} is not fully checked: 0 of 1 committed rounds were recomputed, and no fault was found.\n"
     )
     answer = json.loads(call("audit", TASK, "--format", "json").stdout)
     assert (answer["outcome"], answer["first"], answer["not_recomputed"]) == ("not recomputed", None, [1])
@@ -125,8 +129,8 @@ def test_audit_of_a_task_without_a_model_has_nothing_to_verify(
     done = call("audit", TASK)
     assert done.exit_code == 3
     assert done.stderr == (
-        f"no round of {TASK} has been committed: there is no model to recompute\nVerdict: there is nothing to verify "
-        "yet.\n"
+        "The task had not ended, so its later rounds and payments are not covered.\n"
+        f"Verdict: there is nothing to verify, because {TASK} has no committed round.\n"
     )
     assert [line.split() for line in done.stdout.splitlines()[1:]] == [["1", "1", "-", "-", "open"]]
     answer = json.loads(call("audit", TASK, "--format", "json").stdout)

@@ -88,34 +88,23 @@ def verification(*findings: Finding, rounds: int = 0, unchecked: int = 0, tip: s
 @pytest.mark.parametrize(
     ("verified", "verdict", "extent"),
     [
-        (verification(rounds=2), "holds", f"2 of 2 committed rounds were recomputed. {LATER} {NOT_PROVEN}"),
-        (
-            verification(rounds=1, unchecked=2),
-            "the chain holds",
-            f"1 of 3 committed rounds were recomputed. {LATER} {NOT_PROVEN}",
-        ),
-        (
-            verification(unchecked=1),
-            "the chain holds",
-            f"0 of 1 committed rounds were recomputed. {LATER} {NOT_PROVEN}",
-        ),
-        (verification(), "holds", f"no round was committed. {LATER}"),
-        (
-            verification(Finding("flags", None, "no"), rounds=1),
-            "DOES NOT HOLD",
-            "1 of 1 committed rounds were recomputed",
-        ),
-        (verification(Finding("task", None, "no")), "DOES NOT HOLD", ""),
-        (verification(Finding("chain", None, "no"), tip=""), "DOES NOT HOLD", ""),
+        (verification(rounds=2), "holds", f"and gave the same models, to the last bit. {NOT_PROVEN} {LATER}"),
+        (verification(rounds=1, unchecked=2), "the chain holds", "not fully checked: 1 of 3 committed rounds were"),
+        (verification(unchecked=1), "the chain holds", "not fully checked: 0 of 1 committed rounds were"),
+        (verification(), "the chain holds", f"has no committed round. {LATER}"),
+        (verification(Finding("flags", None, "no"), rounds=1), "DOES NOT HOLD", "proves nothing"),
+        (verification(Finding("task", None, "no")), "DOES NOT HOLD", "proves nothing"),
+        (verification(Finding("chain", None, "no"), tip=""), "DOES NOT HOLD", "proves nothing"),
     ],
     ids=lambda case: case if isinstance(case, str) else "",
 )
 def test_the_verdict_claims_no_more_than_was_checked(verified: Verification, verdict: str, extent: str) -> None:
     *_, last = verified_rows(verified, compare=False)
-    assert last == (verdict, "9 blocks", "12 tx", extent)
+    assert last[:3] == (verdict, "9 blocks", "12 tx")
+    assert extent in str(last[3])
     assert verified_value(verified)["recomputed"] == (bool(verified.tip) and not verified.unchecked)
     *_, last = verified_rows(verified, compare=True)
-    assert ("compare the roots above" in str(last[3])) == bool(extent)
+    assert ("Compare the roots above" in str(last[3])) == (not verified.findings)
 
 
 def test_verify_prints_full_root_digests_and_a_row_for_each_unchecked_round() -> None:

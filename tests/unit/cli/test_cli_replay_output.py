@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from fabric_fl.audit import Finding, RoundReplay, TaskReplay, UncommittedRound
 from fabric_fl.cli.support import replay_output
 from fabric_fl.reporting.caveat import NOT_PROVEN
+from fabric_fl.reporting.verdict import TaskVerdict
 
 LOST = Finding("blob", None, "a blob has expired")
 WRONG = Finding("proof", "Org2MSP", "has not proven the sum")
@@ -18,25 +21,29 @@ DIFFERENT = RoundReplay(3, 3, "c" * 64, "c" * 64, (WRONG,))
 BOTH = RoundReplay(3, 3, "c" * 64, None, (WRONG, LOST))
 ABORTED = UncommittedRound(2, 2, "aborted", (Finding("selection", "Org3MSP", "stands there"),))
 
-NOTHING = "no round of t has been committed: there is no model to recompute"
-NOT_RECOMPUTED = "not recomputed, because blobs have expired or cannot be read: round"
-NOT_KEPT = "past the task's horizon: the updates of"
+MISSING = "could not be recomputed, because files are missing or cannot be read."
+NOT_KEPT = "Round 1 could not be recomputed, because files past the task's horizon are not kept."
 FIRST = "is the first that differs; the difference comes from"
+SAME = f"committed rounds were recomputed, and gave the same models, to the last bit. {NOT_PROVEN}"
+
+
+def verdict_of(replay: TaskReplay) -> TaskVerdict:
+    return replay_output.with_replay(TaskVerdict("t", (), 0), replay)
 
 
 @pytest.mark.parametrize(
     ("rounds", "uncommitted", "findings", "status", "said"),
     [
         ((RIGHT,), (), (), 0, []),
-        ((RIGHT, EXPIRED), (), (), 3, [f"{NOT_RECOMPUTED} 2; nothing is known to differ"]),
-        ((PAST, RIGHT), (), (), 0, [f"{NOT_KEPT} round 1 are not kept any more"]),
-        ((PAST, PAST, RIGHT), (), (), 0, [f"{NOT_KEPT} 2 rounds, the last of them round 1, are not kept any more"]),
-        ((PAST,), (), (), 3, [f"{NOT_KEPT} round 1 are not kept any more"]),
-        ((RIGHT, EXPIRED, DIFFERENT), (), (), 1, [f"round 3 {FIRST} Org2MSP", f"{NOT_RECOMPUTED} 2"]),
-        ((RIGHT, BOTH), (), (), 1, [f"round 3 {FIRST} Org2MSP", f"{NOT_RECOMPUTED} 3"]),
-        ((RIGHT, DIFFERENT), (ABORTED,), (), 1, [f"round 2 {FIRST} Org3MSP"]),
-        ((), (), (), 3, [NOTHING]),
-        ((), (), (ACCOUNT,), 1, [f"the task's account differs: Org1MSP: {ACCOUNT.message}", NOTHING]),
+        ((RIGHT, EXPIRED), (), (), 3, [f"Round 2 {MISSING}"]),
+        ((PAST, RIGHT), (), (), 0, [NOT_KEPT]),
+        ((PAST, replace(PAST, number=2), RIGHT), (), (), 0, [NOT_KEPT.replace("Round 1", "Rounds 1 to 2")]),
+        ((PAST,), (), (), 3, [NOT_KEPT]),
+        ((RIGHT, EXPIRED, DIFFERENT), (), (), 1, [f"Round 3 {FIRST} Org2MSP.", f"Round 2 {MISSING}"]),
+        ((RIGHT, BOTH), (), (), 1, [f"Round 3 {FIRST} Org2MSP.", f"Round 3 {MISSING}"]),
+        ((RIGHT, DIFFERENT), (ABORTED,), (), 1, [f"Round 2 {FIRST} Org3MSP."]),
+        ((), (), (), 3, []),
+        ((), (), (ACCOUNT,), 1, [f"The task's account differs: Org1MSP: {ACCOUNT.message}."]),
     ],
     ids=[
         "right",
@@ -59,9 +66,11 @@ def test_audit_status_and_sentences_distinguish_differences_from_unchecked_round
     said: list[str],
 ) -> None:
     replay = TaskReplay("t", rounds, uncommitted, findings)
-    assert (replay_output.status(replay), list(replay_output.sentences(replay))) == (status, said)
+    verdict = verdict_of(replay)
+    assert (replay_output.status(verdict), list(verdict.notes)) == (status, said)
     whole = status == 0 and PAST not in rounds
-    assert replay_output.replay_json(replay)["identical"] is (None if not rounds and status == 3 else whole)
+    assert (verdict.tone == "good") is whole
+    assert replay_output.replay_json(replay, verdict)["identical"] is (None if not rounds and status == 3 else whole)
 
 
 def test_audit_rows_are_in_round_order_with_their_findings_and_dissents() -> None:
@@ -80,18 +89,11 @@ def test_audit_rows_are_in_round_order_with_their_findings_and_dissents() -> Non
 @pytest.mark.parametrize(
     ("rounds", "expected"),
     [
-        ((RIGHT,), "t holds: its one round was recomputed and gives the same model, to the last bit. " + NOT_PROVEN),
-        (
-            (RIGHT, RIGHT),
-            "t holds: each of its 2 rounds was recomputed and gives the same model, to the last bit. " + NOT_PROVEN,
-        ),
-        ((RIGHT, EXPIRED), "nothing is known to be wrong, but only 1 of 2 rounds of t were recomputed."),
-        (
-            (PAST, RIGHT),
-            "t holds: the one round whose updates are kept gives the same model, to the last bit. " + NOT_PROVEN,
-        ),
+        ((RIGHT, RIGHT), f"t holds: 2 of 2 {SAME}"),
+        ((RIGHT, EXPIRED), "t is not fully checked: 1 of 2 committed rounds were recomputed, and no fault was found."),
+        ((PAST, RIGHT), f"t holds: 1 of 2 {SAME}"),
         ((RIGHT, DIFFERENT), "t does not hold."),
     ],
 )
 def test_the_verdict_is_one_sentence(rounds: tuple[RoundReplay, ...], expected: str) -> None:
-    assert replay_output.verdict(TaskReplay("t", rounds, (), ())) == f"Verdict: {expected}"
+    assert verdict_of(TaskReplay("t", rounds, (), ())).sentence == f"Verdict: {expected}"

@@ -53,7 +53,7 @@ class Views:
         return answer
 
     def report(self, name):
-        self.command("report", name, "--out", str(self._folder / "report.html"))
+        self.command("report", name, "--no-recompute", "--out", str(self._folder / "report.html"))
         return text_of((self._folder / "report.html").read_text())
 
     def paper(self, name):

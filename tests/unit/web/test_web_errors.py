@@ -10,8 +10,8 @@ from waiting import wait_for
 
 from fabric_fl.cli import coordinator
 from fabric_fl.errors import FabricFLError
+from fabric_fl.reporting.verdict import RecomputedRound
 from fabric_fl.web.auth.login_client import LoginError, log_in
-from fabric_fl.web.backend import RecomputedRound
 from fabric_fl.web.views.audit import Recomputations
 from fl_chaincode.caller import ROLES_ATTRIBUTE
 from hlf.devnet.identity import Organization

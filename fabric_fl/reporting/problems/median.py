@@ -44,6 +44,6 @@ def _advice(task: Task) -> str:
     least = _safe_minimum(task)
     trainers = ", and at least as many trainers in each round" if task.k < least else ""
     return (
-        "The median of two is their mean, so it does not stop a liar. To make rounds wait for a third, create a task "
-        f"with `min_updates` set to {least}{trainers}."
+        "The median of two is their mean, so it does not stop a liar: create a task with "
+        f" `min_updates` set to {least}{trainers}."
     )

@@ -45,5 +45,5 @@ def _advice(task: Task) -> str:
     trainers = ", and at least as many trainers in each round" if task.k < least else ""
     return (
         "The median of two is their mean, so it does not stop a liar: create a task with "
-        f" `min_updates` set to {least}{trainers}."
+        f"`min_updates` set to {least}{trainers}."
     )

@@ -158,6 +158,10 @@ MEANINGS = {
     "labels cause that, but so can unusual data or a few outliers.",
     "FL-WARN-DATA-DIFFER": "A member's own update fits its records far better than the others' do. That is normal if "
     "its records really differ; otherwise, compare units, columns and the codes of labels.",
+    "FL-WARN-WORSE-THAN-BEST": "The task's last model has a clearly higher loss than its best one, because of "
+    "overfitting, a high learning rate or a harmful update. `me.best` and `fabric-fl models export` take the best.",
+    "FL-WARN-MEDIAN-OF-TWO": "The median of two updates, or of two masking groups, is their mean, and does not stop a "
+    "liar. With a higher `min_updates`, rounds wait for a third.",
     "FL-WARN-DIVERGES": "The newest model is far worse than an earlier one, usually because of a high learning rate or "
     "data in other units. `me.best(task)` fetches the best model.",
     "FL-WARN-SCORES-MISSING": "Too few validators have given scores. Each needs held-out records, and a job that runs "

@@ -1,4 +1,4 @@
-"""`python -m bench.problems`: count missed mistakes and false alarms, and write the tables of mistakes.md."""
+"""`python -m bench.problems`: count missed mistakes and false alarms, and write the manual's tables."""
 
 from __future__ import annotations
 
@@ -9,4 +9,4 @@ from bench.report_page import run_parts
 
 if __name__ == "__main__":
     parts = {"problems": tables.section, "hospitals": tables.hospitals, "last": tables.last_models}
-    run_parts(__doc__, Path(__file__).parents[2] / "docs/train/mistakes.md", parts)
+    run_parts(__doc__, Path(__file__).parents[2] / "docs/measurements/problems-measured.md", parts)

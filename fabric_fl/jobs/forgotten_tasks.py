@@ -15,8 +15,8 @@ from fabric_fl.data import DataSpec
 from fabric_fl.data.words import heading
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.freeing import freeing_record
 from fabric_fl.jobs.journal import Journal
+from fabric_fl.jobs.kept_models import KeptRecord
 from fabric_fl.learning.columns.plan import ColumnPlan
 from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, AnalysisHistory, legacy_record
 from fabric_fl.learning.errors import DataError
@@ -104,7 +104,8 @@ def _is_known_from_earlier_release(context: JobContext, task: Task) -> bool:
         return legacy_record(private, task.model.architecture, task.data).exists()
     if not (private / task.id).is_dir():
         return False
-    return bool(Journal(private, task.id).round_folders()) or freeing_record(private, task.id).exists()
+    record = KeptRecord.read(private, task.id)
+    return bool(Journal(private, task.id).round_folders()) or (record is not None and record.is_freed)
 
 
 def _is_analysis(task: Task) -> bool:

@@ -1,8 +1,8 @@
 """Delete what a task no longer needs: the files of old rounds (`keep: horizon`), and its masking key after its end.
 
 The horizon is the number of recent models for which all organisations keep the updates and base models. An organisation
-may delete older ones from its own store, together with the journals of their rounds. It keeps the initial, the newest
-and the best model, and the models that other tasks keep (kept_models.py).
+may delete older ones from its own store, together with the journals of their rounds. It keeps the models that are
+still needed (kept_models.py).
 
 The ledger supplies the digests to delete. Progress is stored in the private folder, so that a killed process resumes.
 If that file is lost, every round is examined again.
@@ -19,11 +19,10 @@ from pathlib import Path
 
 from fabric_fl.aggregation import BlobError
 from fabric_fl.aggregation.header import decode_header, header_length
-from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.blobs import BlobRefusedError, BlobUnreachableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal, tasks_with_keys
-from fabric_fl.jobs.kept_models import OtherTasks, digests_of, kept_numbers
+from fabric_fl.jobs.kept_models import NeededModels, digests_of
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.status import Revealed, TaskStatus
@@ -50,16 +49,10 @@ class ExpiredRounds:
     Attributes:
         rounds: The number of old rounds examined so far.
         left: Digests of those rounds' blobs that remain in the store, because they are needed or could not be deleted.
-        unsettled: Digests of those rounds' models whose loss is unknown until the round is settled (paid), by round.
-        best: Digest of the model with the lowest loss among those rounds; empty while no loss is known.
-        loss: The best model's loss, in millionths.
     """
 
     rounds: int = 0
     left: list[str] = field(default_factory=list)
-    unsettled: dict[str, str] = field(default_factory=dict)
-    best: str = ""
-    loss: float = 0
 
 
 class Retention:
@@ -78,7 +71,7 @@ class Retention:
         self._expired: ExpiredRounds | None = None
         self._done: tuple[int, int] | None = None  # numbers of models and unsettled rounds at the last deletion
         self._reveals: dict[int, Mapping[str, Revealed]] = {}  # of rounds in which all updates were revealed
-        self._others = OtherTasks(context.private, context.task)
+        self._needed = NeededModels(context.private)
         self._warned = -math.inf
         context.organisation.shares_store()  # This warns before the disk fills.
 
@@ -130,6 +123,10 @@ class Retention:
         self._done = None if more else moment
         self._reveals = {number: reveals for number, reveals in self._reveals.items() if number > expired.rounds}
 
+    def record_end(self, status: TaskStatus) -> None:
+        """Store what the ended task keeps, for the jobs of later tasks."""
+        self._needed.record(self._context.ledger.as_of_status(), status.task, status.head)
+
     def _cache_update_digests(self, status: TaskStatus) -> None:
         """Remember the digests of the current round's updates, so that deleting them later needs no ledger query.
 
@@ -147,7 +144,8 @@ class Retention:
     def _load_progress(self, status: TaskStatus) -> ExpiredRounds:
         """Return how far old rounds have been deleted, starting afresh if the ledger was restored from a backup."""
         if self._expired is None:
-            self._expired = ExpiredRounds(**(self._context.journal.retention_progress() or {}))
+            stored = self._context.journal.retention_progress() or {}  # Earlier releases stored further fields.
+            self._expired = ExpiredRounds(stored.get("rounds", 0), stored.get("left", []))
         if self._expired.rounds >= status.round.number:  # the ledger was restored from a backup
             self._expired = ExpiredRounds()
         return self._expired
@@ -159,9 +157,7 @@ class Retention:
         models, and falls behind the round's `number` when a round is aborted.
         """
         context, newest = self._context, status.head.j
-        needed = self._needed_digests(status)
-        for number in sorted(set(map(int, expired.unsettled)) - set(status.head.unsettled)):
-            self._track_best(number, expired)
+        needed = self._needed.digests(context.ledger.as_of_status(), status.task, status.head)
         self._delete_unneeded_blobs(needed, expired)
         first = expired.rounds + 1
         j = context.ledger.round(context.task.id, first).j if first < status.round.number else newest
@@ -175,14 +171,11 @@ class Retention:
             if committed:
                 before = context.models.record(j - 1)
                 left = [*digests_of(before), *self._update_digests(number, model.included)]
-                expired.unsettled[str(number)] = model.digest
                 j += 1
             else:
                 left = [*self._update_digests(number, context.ledger.round(context.task.id, number).included or ())]
             expired.left += [digest for digest in dict.fromkeys(left) if digest not in expired.left]
             expired.rounds = number
-            if committed and number not in status.head.unsettled:
-                self._track_best(number, expired)
             self._delete_unneeded_blobs(needed, expired)
         return False
 
@@ -215,35 +208,15 @@ class Retention:
             return True  # A malformed file cannot belong to another task.
         return header.metadata.get("task") == self._context.task.id
 
-    def _track_best(self, number: int, expired: ExpiredRounds) -> None:
-        """Protect the model of the old round `number` from deletion if its loss is the lowest so far.
-
-        The loss is read from the ledger's record of the round's payments and metrics, and the best model is noted in
-        `expired`. In any case, the round is removed from `expired.unsettled`, the rounds whose loss is still unknown.
-        """
-        digest = expired.unsettled.pop(str(number))
-        settlement = self._context.ledger.find_settlement(self._context.task.id, number)
-        loss = metric_values(settlement.metrics).get("loss") if settlement else None
-        if loss is not None and (not expired.best or loss * 1e6 < expired.loss):
-            expired.best, expired.loss = digest, loss * 1e6
-
-    def _delete_unneeded_blobs(self, needed: frozenset[str], expired: ExpiredRounds) -> None:
+    def _delete_unneeded_blobs(self, needed: set[str], expired: ExpiredRounds) -> None:
         """Delete old rounds' files from the blob store, and remove their digests from the to-do list `expired.left`.
 
-        The files in `needed`, the best model, and models whose loss is not known yet are kept.
+        The files in `needed` are kept.
         """
         for digest in tuple(expired.left):
-            if digest not in (expired.best, *expired.unsettled.values()) and digest not in needed:
+            if digest not in needed:
                 self._context.store.delete(digest)
                 expired.left.remove(digest)
-
-    def _needed_digests(self, status: TaskStatus) -> frozenset[str]:
-        """Return the digests of the models and optimiser states that must not be deleted from the blob store.
-
-        These are the initial, best and recent ones of this task, and of the other tasks that could use the same blob.
-        """
-        own = map(self._context.models.record, kept_numbers(status.task, status.head))
-        return frozenset(self._others.kept_digests(self._context.ledger).union(*map(digests_of, own)))
 
 
 def forget_ended_keys(ledger: FLLedger, private: Path) -> None:

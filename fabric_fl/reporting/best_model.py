@@ -97,6 +97,26 @@ def best_by(task: Task, board: ScoreBoard, metric: str, direction: str | None = 
             f"it is not known whether a lower or a higher {metric} is better",
             remedy='Give the `direction` "min" or "max".',
         )
+    return _best_number(measured, metric, direction)
+
+
+def best_by_each_metric(task: Task, medians: Mapping[int, Mapping[str, float]]) -> list[int]:
+    """Return the numbers of the models that are the best by any metric, the one with the lowest loss first.
+
+    `medians` has the metrics by the model's number. If a metric's direction is unknown, both extremes count.
+    """
+    numbers = []
+    for metric in sorted({name for each in medians.values() for name in each}, key=lambda name: (name != "loss", name)):
+        measured = {number: metrics for number, metrics in medians.items() if metric in metrics}
+        usual = direction_of(metric)
+        directions: list[str] = [usual] if usual else ["min", "max"]
+        if task.stop is not None and task.stop.metric == metric:
+            directions.append(task.stop.direction)
+        numbers += [_best_number(measured, metric, direction) for direction in directions]
+    return list(dict.fromkeys(numbers))
+
+
+def _best_number(measured: Mapping[int, Mapping[str, float]], metric: str, direction: str) -> int:
     sign = 1 if direction == "min" else -1
 
     def rank(number: int) -> tuple[bool, float, float, int]:

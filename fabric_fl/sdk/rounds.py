@@ -15,6 +15,7 @@ from fabric_fl.learning.errors import OptionError
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.notices import warn
+from fl_chaincode.records import RUNNING
 
 logger = logging.getLogger(__name__)
 
@@ -64,12 +65,14 @@ class RoundCaller:
         self._task, self._on_round, self._row, self._load = task, require_function(on_round), row, load
         self._called: int | None = None  # the last model reported; None until `report_settled` has seen the task
         self._oldest = 0  # the oldest model that blob stores must still keep
+        self._last = 0  # the last model, once the task has ended and can have been freed
 
     def report_settled(self, status: TaskStatus) -> None:
         """Call the user's `on_round` for each new model whose round's payments and metrics are final on the ledger."""
         if status.task.id == self._task:
             self._called = self._called or 0
             self._oldest = status.head.j - status.task.horizon_rounds
+            self._last = 0 if status.head.status == RUNNING else status.head.j
             settled = min((unsettled.round.j - 1 for unsettled in status.unsettled), default=status.head.j)
             while self._called < settled:
                 self.report([self._row(self._called + 1)])
@@ -86,15 +89,22 @@ class RoundCaller:
     def _load_model(self, number: int) -> Any:
         """Load the task's committed model with this number, for the user's `on_round` callback.
 
-        Blob stores delete models that are older than the task's `horizon_rounds`. If this model is one of them, raise
-        BlobMissingError and skip the callbacks for all such models, because each attempt to load a deleted model first
-        waits for it to appear.
+        Blob stores delete models that are older than the task's `horizon_rounds`, and the intermediate ones of a task
+        that is freed. If this model is one of them, raise BlobMissingError and skip the callbacks for all such models,
+        because each attempt to load a deleted model first waits for it to appear.
         """
         try:
             return self._load(number)
         except BlobUnavailableError as error:
-            if error.away or number >= self._oldest:  # `away`: a store did not answer, and may still have it.
+            if error.away or number >= max(self._oldest, self._last):  # `away`: a silent store may still have it.
                 raise
+            if number >= self._oldest:
+                self._called = max(self._called or 0, self._last - 1)
+                raise BlobMissingError(
+                    f"no store has that model of {self._task} any more, as after freeing. The next call is for the "
+                    f"last model, number {self._last}",
+                    remedy="Export the models that you need before you free a task.",
+                ) from error
             self._called = max(self._called or 0, self._oldest - 1)
             raise BlobMissingError(
                 f"the models of {self._task} before model {self._oldest} are past its horizon",

@@ -3,24 +3,24 @@
 from __future__ import annotations
 
 import logging
-import tempfile
 import threading
 import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from fabric_fl.audit import RoundReplay, UncommittedRound, export
-from fabric_fl.audit.replay import Replay
+from fabric_fl.audit import export
+from fabric_fl.audit.replay import recomputed_rounds
 from fabric_fl.coordinator import TaskDraft, count_data, create_task
 from fabric_fl.devices.registry import FILE, Register
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.retry import StoreOutage
 from fabric_fl.models import CommittedModels
 from fabric_fl.notices import Channel
+from fabric_fl.reporting.verdict import RecomputedRound
 from fabric_fl.tabular.benefit.comparison import Comparison
 from fabric_fl.tasks.taskgroup import Question
-from fabric_fl.web.backend import Devices, Members, RecomputedRound
+from fabric_fl.web.backend import Devices, Members
 from fabric_fl.workspace.approval_requests import decline
 from hlf.gateway import GatewayError
 from hlf.gateway.retry import is_outage
@@ -75,14 +75,7 @@ class ConnectedOrganisation:
 
     def recompute(self, task: str, number: int | None) -> Iterator[RecomputedRound]:
         """Recompute round `number`, or all rounds if it is None, and yield the result of each."""
-        with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
-            replay = Replay(self._session.ledger, self._session.reader, task, Path(folder))
-            if number is not None:
-                yield _to_recomputed_round(replay.round(number))
-                return
-            yield from map(_to_recomputed_round, replay.rounds())
-            if replay.task_findings:  # Findings about the whole task are reported as round 0.
-                yield RecomputedRound(0, "", "", "differs", tuple(map(str, replay.task_findings)))
+        return recomputed_rounds(self._session.ledger, self._session.reader, task, number)
 
     def export(self, task: str, file: Path, *, blobs: bool) -> None:
         """Write the evidence for an audit of the task to `file`."""
@@ -166,10 +159,3 @@ class ConnectedOrganisation:
         if ready is not None:
             create_task(session.ledger, session.store, session.msp_id, ready)
         return ready is not None
-
-
-def _to_recomputed_round(replayed: RoundReplay | UncommittedRound) -> RecomputedRound:
-    findings = tuple(map(str, (*replayed.findings, *replayed.remarks)))
-    if isinstance(replayed, UncommittedRound):
-        return RecomputedRound(replayed.number, "", "", "differs" if replayed.findings else replayed.status, findings)
-    return RecomputedRound(replayed.number, replayed.committed, replayed.recomputed or "", replayed.outcome, findings)

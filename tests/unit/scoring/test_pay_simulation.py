@@ -158,7 +158,7 @@ def test_the_comparison_pays_a_copier_little_and_reports_a_member_that_stops_wor
 @pytest.mark.text
 def test_the_figures_of_pay_md_are_those_of_the_comparison():
     measured = tables.PAGE.read_text()
-    page = (tables.PAGE.parents[2] / "docs/train/pay.md").read_text()
+    page = (tables.PAGE.parents[2] / "docs/measurements/pay-measured.md").read_text()
     section = page.partition("## What `merit` pays")[2].partition("\n## ")[0]
     generated = measured.partition("<!-- shapley -->")[2].partition("<!-- /idling -->")[0]
 
@@ -170,13 +170,14 @@ def test_the_figures_of_pay_md_are_those_of_the_comparison():
 @pytest.mark.text
 @pytest.mark.parametrize(
     ("part", "page"),
-    [("sites", "train/pay.md"), ("lengthening", "train/pay.md"), ("rules", "reference/task-settings.md")],
+    [("sites", "pay-measured.md"), ("lengthening", "pay-measured.md")],
 )
 def test_the_manual_has_rows_of_the_benchmarks_table(part, page):
     generated = tables.PAGE.read_text().partition(f"<!-- {part} -->")[2].partition(f"<!-- /{part} -->")[0]
     heading, *rows = re.findall(r"^\|.*\n", generated, re.MULTILINE)
 
-    shown = (tables.PAGE.parents[2] / "docs" / page).read_text().partition(heading)[2].partition("\n\n")[0] + "\n"
+    text = (tables.PAGE.parents[2] / "docs/measurements" / page).read_text()
+    shown = text.partition(heading)[2].partition("\n\n")[0] + "\n"
 
     assert set(shown.splitlines(keepends=True)) <= set(rows)
     assert shown.count("\n") > 3

@@ -24,6 +24,8 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
+from fabric_fl.network.directory import Home
+from fabric_fl.network.runner import runner_of
 from hlf.gateway import connect
 from hlf.profile import ConnectionProfile
 
@@ -107,6 +109,18 @@ class Network:
 
     def kill(self, name: str) -> None:
         os.kill(self.pid_of(name), signal.SIGKILL)
+
+
+@contextmanager
+def frozen(home: Path, name: str) -> Iterator[None]:
+    """Stop one of a network's processes for a while. Its connections stay open, but it answers nothing."""
+    (pid,) = [process.pid for process in runner_of(Home.at(home)).processes() if process.name == name]
+    assert pid, f"{name} does not run"
+    os.kill(pid, signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        os.kill(pid, signal.SIGCONT)
 
 
 _READY_SECONDS = 300.0

@@ -170,6 +170,10 @@ def _follow_motion(members: Members, motion: Motion, name: str, *, no_wait: bool
     """
     from fabric_fl.network.membership.members import outcome_sentence
 
+    if deputy := members.deputy(motion):
+        with open_session(deputy) as session:
+            _follow_motion(_membership_manager(deputy, session.ledger), motion, name, no_wait=no_wait, out=out)
+        return
     last_printed = ""
     while waits := members.apply_motion(motion) or members.follow_first_orderer(motion):
         if waits != last_printed:

@@ -97,7 +97,8 @@ class Plan:
 def resolve_ports(home: Home, requested: Plan) -> Plan:
     """Return the requested network settings with a number for every port, reusing the ports of earlier starts.
 
-    If the network exists already, the request may change only what `_can_become` allows.
+    If the network exists already, the request may change only what `_can_become` allows. Organisations that
+    `save_without` has removed stay out.
 
     Raises:
         NetworkChangedError: `home` holds a network that cannot be changed into `requested`.
@@ -112,6 +113,7 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
             remedy=_changed_network_remedy(home, known, requested),
         )
     decided = {organisation.name: organisation for organisation in plan.consortium.organisations}
+    dismissed = {organisation.name for organisation in known.consortium.organisations} - decided.keys()
     consortium = dataclasses.replace(
         requested.consortium,
         orderers=requested.consortium.orderers if known.here else plan.consortium.orderers,
@@ -121,6 +123,7 @@ def resolve_ports(home: Home, requested: Plan) -> Plan:
             if organisation.name in decided
             else organisation
             for organisation in requested.consortium.organisations
+            if organisation.name not in dismissed
         ),
     )
     before, now = _published(plan.consortium), _published(consortium := consortium.resolved())
@@ -188,6 +191,17 @@ def save(home: Home, requested: Plan, plan: Plan) -> None:
         return
     record = {"schema": schema, "asked": requested.to_json(), "plan": plan.to_json()}
     write_atomically(home.record, json.dumps(record, indent=2, sort_keys=True) + "\n")
+
+
+def save_without(home: Home, msp_id: str) -> None:
+    """Record that a network in one folder no longer runs a dismissed member.
+
+    The requested settings keep it, so that the command or program which has started the network can start it again.
+    """
+    requested, plan = _read_stored_plans(home)
+    remaining = tuple(each for each in plan.consortium.organisations if each.msp_id != msp_id)
+    consortium = dataclasses.replace(plan.consortium, organisations=remaining)
+    save(home, requested, dataclasses.replace(plan, consortium=consortium))
 
 
 def load(home: Home) -> Plan:

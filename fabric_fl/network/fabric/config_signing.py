@@ -38,15 +38,20 @@ class ChannelMembers:
 
     Args:
         home: The directory of the member's network.
+        msp_id: The member's MSP ID.
 
     Raises:
         NoNetworkError: There is no network in `home`.
         EngineError: The network does not run on Fabric, or Fabric's programs are not found.
+        NetworkError: The organisation has been dismissed.
     """
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, msp_id: str) -> None:
+        self._msp_id = msp_id
         self._network = open_network(home, "peer", "configtxgen")
         self._channel = self._network.plan.consortium.channel
+        if msp_id not in self._network.plan.consortium.msp_ids:
+            raise NetworkError(f"{msp_id} has no peer in this network", remedy="Pass a present member's --profile.")
 
     def current_config(self) -> ChannelConfig:
         """Return the channel's present configuration, as the member's own peer has it."""
@@ -148,7 +153,7 @@ class ChannelMembers:
     @property
     def _peer(self) -> Peer:
         """The first peer of this member, as whose administrator it acts."""
-        return self._network.topology.peers_of(self._network.plan.organisations[0].name)[0]
+        return next(peer for peer in self._network.topology.peers if peer.msp_id == self._msp_id)
 
 
 def signed_update(

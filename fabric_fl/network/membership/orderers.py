@@ -291,7 +291,7 @@ class Orderers:
         self, now: ChannelConfig, member: Organisation, asked: OrdererMotion, motions: Sequence[Motion]
     ) -> str:
         """Sign the next step of a motion if this member agrees, and submit it if it can; return what it waits for."""
-        motion, channel = asked.motion, ChannelMembers(self._home.root)
+        motion, channel = asked.motion, ChannelMembers(self._home.root, self._me)
         assert motion is not None
         what = f"The change of {member.name}'s orderers"
         change = channel.orderer_change(now, member.msp_id, asked.wanted)

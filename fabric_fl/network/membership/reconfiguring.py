@@ -6,10 +6,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from fabric_fl.network import lifecycle
+from fabric_fl.network.consortium import Consortium
 from fabric_fl.network.consortiumfile import load_consortium, read_consortium
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.membership.consortium_writer import render_consortium
-from fabric_fl.network.plan import load_requested
+from fabric_fl.network.plan import load_requested, save_without
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import write_atomically
 from hlf.osutil.textfile import edit_text, read_text
@@ -43,18 +44,29 @@ def reconfigure(home: Home, change: Callable[[str], str], notify: Callable[[str]
         text = change(render_consortium(requested.consortium))
         notify(f"{shown(file)} is not this network's and stays as it is. Change the file that is.")
     try:
-        lifecycle.up(
-            read_consortium(text),
-            home=home.root,
-            engine=requested.engine,
-            memory=requested.memory,
-            chaincodes=requested.chaincodes,
-            here=requested.here,
-            upgrade=False,
-            only_own_nodes=True,
-            tell=notify,
-        )
+        _up_again(home, read_consortium(text), notify)
     except BaseException:
         if load_requested(home).consortium == requested.consortium and file.read_bytes() != before:
             write_atomically(file, before)
         raise
+
+
+def continue_without(home: Home, msp_id: str, notify: Callable[[str], None]) -> None:
+    """Stop a dismissed member's processes in a network in one folder. Its files and consortium.yaml stay unchanged."""
+    save_without(home, msp_id)
+    _up_again(home, load_requested(home).consortium, notify)
+
+
+def _up_again(home: Home, consortium: Consortium, notify: Callable[[str], None]) -> None:
+    requested = load_requested(home)
+    lifecycle.up(
+        consortium,
+        home=home.root,
+        engine=requested.engine,
+        memory=requested.memory,
+        chaincodes=requested.chaincodes,
+        here=requested.here,
+        upgrade=False,
+        only_own_nodes=True,
+        tell=notify,
+    )

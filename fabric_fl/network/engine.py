@@ -84,7 +84,10 @@ def choose_engine(
     if runtime not in ("docker", "native"):
         raise EngineError(f"there is no runtime {runtime!r}", remedy="FABRIC_RUNTIME is native or docker.")
     if name == "devnet":
-        return DevnetEngine(), "devnet: the embedded ledger, one process without fault tolerance or decentralisation."
+        notice = "devnet: the embedded ledger, one process without fault tolerance or decentralisation."
+        if runtime == "docker":
+            notice += " You have asked for devnet, which has no containers, so FABRIC_RUNTIME=docker has no effect."
+        return DevnetEngine(), notice
     advice = ""
     if runtime == "docker":
         docker = Docker.find(environ)

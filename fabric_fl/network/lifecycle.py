@@ -94,7 +94,7 @@ def up(
         consortium: The organisations and settings. Port 0 means a free port, which is chosen once and then kept.
         home: Directory for the network's keys, configuration, logs and ledger.
         engine: "fabric", or "devnet" for the built-in stand-in. If None, the environment variable ENGINE decides, or
-            else the engine of the last start, or else whether Fabric is installed.
+            else FABRIC_RUNTIME=docker, or else the engine of the last start, or else whether Fabric is installed.
         memory: Whether to keep the ledger in memory only.
         chaincodes: Chaincode servers that the operator starts separately, so that this function does not.
         tell: Receives progress messages.
@@ -119,6 +119,8 @@ def up(
     """
     place = Home.at(home)
     environ = dict(os.environ)
+    if environ.get("FABRIC_RUNTIME") == "docker":  # Only Fabric runs in containers, whatever ran here before.
+        environ["ENGINE"] = environ.get("ENGINE") or "fabric"
     if place.record.exists():
         known = load(place)
         here, listen = here or known.here, {**dict(known.listen), **(listen or {})}

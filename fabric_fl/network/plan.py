@@ -292,7 +292,10 @@ def _changed_network_remedy(home: Home, known: Plan, requested: Plan) -> str:
         return f"{undo}, then run {home.command('network', 'up')}."
     second = Home(home.root.with_name(f"{home.root.name}-2"))
     engine = () if requested.engine == known.engine else ("--engine", requested.engine)
-    remedy = f"{undo}, or start a second network with {second.command('network', 'up', *engine)}."
+    start = second.command("network", "up", *engine)
+    if requested.runtime == "docker":
+        start = start.replace("`", "`FABRIC_RUNTIME=docker ", 1)
+    remedy = f"{undo}, or start a second network with {start}."
     if known.engine == "devnet":
         wipe = home.command("network", "down", "--wipe")
         remedy += f" If the old one was only a trial, {wipe} permanently deletes its ledger, keys and models."

@@ -23,6 +23,7 @@ _OLDEST_API = (1, 41)  # that of Docker Engine 20.10
 _SHOWN_LINES = 20  # A failed build names its cause well before its last line.
 _COLOUR = re.compile(r"\x1b\[[0-9;]*m")
 _WITHOUT_DOCKER = "or leave FABRIC_RUNTIME out to run without containers."
+_ENGINE_REMEDY = f"Install Docker Engine from Docker's own packages, {_WITHOUT_DOCKER}"
 
 
 @dataclass(frozen=True)
@@ -50,6 +51,8 @@ class Docker:
             system = docker.run("info", "--format", "{{.OperatingSystem}} {{.SecurityOptions}}")
         except DockerError as error:
             remedy = f"Start Docker and check that your user may run `docker info`, {_WITHOUT_DOCKER}"
+            if docker.is_podman:  # Its `info` has other fields.
+                remedy = f"fabric-fl has not been tested on Podman. {_ENGINE_REMEDY}"
             raise DockerError(error.message, remedy=remedy) from error
         try:
             docker.run("compose", "version", "--short")
@@ -65,6 +68,28 @@ class Docker:
     def is_desktop(self) -> bool:
         """Whether the engine is Docker Desktop's, which runs in a virtual machine."""
         return "Docker Desktop" in self.system
+
+    @property
+    def is_podman(self) -> bool:
+        """Whether the program is Podman under Docker's name, or a client of Podman's service."""
+        with suppress(DockerError):
+            return "podman" in f"{self.program.resolve().name} {self.run('version')}".lower()
+        return False
+
+    def untested(self) -> dict[str, str]:
+        """Return advice for each trait of this engine with which fabric-fl has not been tested, by its name."""
+        is_snap = "Ubuntu Core" in self.system or self.program.resolve().name == "snap"
+        traits = (
+            (self.is_desktop, "Docker Desktop", DESKTOP_REMEDY),
+            (
+                "name=selinux" in self.system,
+                "Docker with SELinux",
+                f"If the nodes cannot read their keys, label the network's folder for containers, {_WITHOUT_DOCKER}",
+            ),
+            (is_snap, "Docker from Ubuntu's snap", f"Its containers may not be permitted to start. {_ENGINE_REMEDY}"),
+            (self.is_podman, "Podman", _ENGINE_REMEDY),
+        )
+        return {name: advice for applies, name, advice in traits if applies}
 
     def require_supported(self) -> None:
         """Raise `DockerError` if the engine is too old, or if its containers cannot run as this user."""

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from fabric_fl.network.directory import Home
-from fabric_fl.network.docker.client import DESKTOP_REMEDY, Docker
+from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.doctor.finding import Finding, Weakness
 from fabric_fl.network.engine import FABRIC_PROGRAMS, GET_FABRIC, find_program
 from fabric_fl.network.errors import DockerError
@@ -30,13 +30,13 @@ def check_installed(
 
 
 def check_docker(environ: Mapping[str, str]) -> list[Finding]:
-    """Return a finding if Docker does not respond, lacks Compose or is not supported, and warn of Docker Desktop."""
+    """Return a finding if Docker does not respond, lacks Compose or is not supported, and warn if it is untested."""
     try:
         docker = Docker.find(environ)
         docker.require_supported()
     except DockerError as error:
         return [Finding(error.message, error.remedy)]
-    return [Weakness("fabric-fl has not been tested on Docker Desktop", DESKTOP_REMEDY)] if docker.is_desktop else []
+    return [Weakness(f"fabric-fl has not been tested on {name}", advice) for name, advice in docker.untested().items()]
 
 
 def check_versions(environ: Mapping[str, str], home: Home | None = None) -> list[Finding]:

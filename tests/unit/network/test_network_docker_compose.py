@@ -425,6 +425,35 @@ def test_up_and_doctor_reject_an_unsupported_engine_but_down_uses_it(home, docke
     assert network.down(home.root) is False
 
 
+@pytest.mark.parametrize(
+    ("question", "answer", "untested"),
+    [
+        ("system", "Ubuntu 24.04 [name=apparmor]", []),
+        ("system", "Fedora Linux 41 [name=seccomp,profile=builtin name=selinux]", ["Docker with SELinux"]),
+        ("system", "Ubuntu Core 22 [name=apparmor]", ["Docker from Ubuntu's snap"]),
+        ("version", "Server:\n Podman Engine:\n  Version: 5.2.2", ["Podman"]),
+    ],
+)
+def test_doctor_warns_of_an_untested_engine(home, docker, question, answer, untested):
+    (docker.place / question).write_text(answer)
+    asked = Plan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
+    save(home, asked, resolve_ports(home, asked))
+
+    warnings = next(check for check in examine(home.root) if check.name == "Docker").warnings
+    assert [each.problem.removeprefix("fabric-fl has not been tested on ") for each in warnings] == untested
+
+
+def test_a_request_for_docker_does_not_start_an_earlier_devnet(home, docker, tmp_path, monkeypatch):
+    earlier = Plan("devnet", Consortium.default(1).on_free_ports())
+    save(home, earlier, resolve_ports(home, earlier))
+    for name, value in (clients(tmp_path / "fabric") | {"ENGINE": ""}).items():
+        monkeypatch.setenv(name, value)
+
+    with pytest.raises(network.NetworkChangedError, match="engine was devnet, now fabric") as refused:
+        network.up(earlier.consortium, home=home.root)
+    assert "`FABRIC_RUNTIME=docker fabric-fl network up" in refused.value.remedy
+
+
 def test_on_docker_desktop_up_and_doctor_name_host_networking(home, docker, tmp_path, monkeypatch):
     (docker.place / "system").write_text("Docker Desktop [name=seccomp,profile=unconfined name=cgroupns]")
     for name, value in clients(tmp_path / "fabric").items():

@@ -10,7 +10,7 @@ from fabric_fl.network import Consortium, NetworkChangedError, NetworkError, Pla
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import load, resolve_ports, save
+from fabric_fl.network.plan import load, resolve_ports, save, save_without
 from fl_chaincode.release import rules_digest
 
 COMPANY = Plan("fabric", Consortium.default(3), here=("org2",))
@@ -62,6 +62,14 @@ def test_deleting_is_only_mentioned_for_a_trial_on_devnet(home, plan):
         resolve_ports(home, replace(plan, consortium=replace(plan.consortium, channel="other")))
 
     assert ("--wipe" in refused.value.remedy) == (plan.engine == "devnet")
+
+
+def test_a_dismissed_member_stays_out_of_a_network_in_one_folder(home):
+    requested = replace(COMPANY, here=())
+    save(home, requested, requested)
+    save_without(home, "Org1MSP")
+
+    assert list(resolve_ports(home, requested).consortium.msp_ids) == ["Org2MSP", "Org3MSP"]
 
 
 def test_a_damaged_record_is_no_reason_to_delete_the_keys(home):

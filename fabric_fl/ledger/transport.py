@@ -19,6 +19,7 @@ from typing import Any, Protocol, Self, TypeVar
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.conflicts import LostConflicts, WriteFinder
 from fabric_fl.ledger.newer_fields import without_newer_fields
+from fabric_fl.ledger.unknown_outcome import advising
 from fl_chaincode import canonical
 from fl_chaincode.codec import Record
 from fl_chaincode.errors import HELP, FLError
@@ -151,7 +152,9 @@ class ContractCalls:
         return older()
 
     def _submit(self, function: str, *args: Any) -> bytes:
-        return (self._origin or self)._call_with_retry(self._contract.submit, function, *map(_encode_argument, args))
+        encoded = map(_encode_argument, args)
+        with advising("Repeat the call with the same arguments, which pays nothing twice."):
+            return (self._origin or self)._call_with_retry(self._contract.submit, function, *encoded)
 
     def _call_with_retry(self, call: Callable[..., T], *args: str) -> T:
         """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`.

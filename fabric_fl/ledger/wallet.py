@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.coin_selection import pay_from
 from fabric_fl.ledger.transport import LedgerRefused
+from fabric_fl.ledger.unknown_outcome import advising
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Offer, Order, Spending, Transfer
 
@@ -21,7 +22,8 @@ T = TypeVar("T")
 class Wallet:
     """Pay in the name of one organisation. A call that is repeated with the same `request_id` pays once.
 
-    All methods raise `LedgerRefused` if the contract rejects the payment.
+    All methods raise `LedgerRefused` if the contract rejects the payment. If the outcome is unknown, the error's
+    remedy has the call to repeat, which is also valid for a `Participant`.
     """
 
     ledger: FLLedger
@@ -30,7 +32,11 @@ class Wallet:
     def transfer(self, to: str, tokens: int, request_id: str | None = None) -> Transfer:
         """Pay tokens to another organisation."""
         return self._pay(
-            Transfer, request_id, tokens, lambda name, entries: self.ledger.transfer(name, entries, to, tokens)
+            Transfer,
+            request_id,
+            tokens,
+            lambda name, entries: self.ledger.transfer(name, entries, to, tokens),
+            lambda name: f"transfer({to!r}, {tokens}, request_id={name!r})",
         )
 
     def transfer_from(self, owner: str, to: str, tokens: int, request_id: str | None = None) -> Spending:
@@ -40,6 +46,7 @@ class Wallet:
             request_id,
             tokens,
             lambda name, entries: self.ledger.transfer_from(name, owner, entries, to, tokens),
+            lambda name: f"transfer_from({owner!r}, {to!r}, {tokens}, request_id={name!r})",
             owner,
         )
 
@@ -59,6 +66,7 @@ class Wallet:
         provider has published a newer list. If `version` is None, the current prices apply.
         """
         listed = self.ledger.prices(provider)
+        at_version = "" if version is None else f", version={version}"
         if version is None:
             earlier = self._earlier_request_record(Order, request_id)
             version = earlier["version"] if earlier else listed.version
@@ -69,6 +77,7 @@ class Wallet:
             lambda name, entries: self.ledger.place_order(
                 name, entries, provider=provider, service=service, version=version, quantity=quantity, job=job
             ),
+            lambda name: f"order({provider!r}, {service!r}, {quantity}, job={job!r}, request_id={name!r}{at_version})",
         )
 
     def offer(self, tokens: int, price: int, currency: str, terms: str = "", request_id: str | None = None) -> Offer:
@@ -80,6 +89,7 @@ class Wallet:
             lambda name, entries: self.ledger.make_offer(
                 name, entries, amount=tokens, price=price, currency=currency, terms=terms
             ),
+            lambda name: f"offer({tokens}, {price}, {currency!r}, terms={terms!r}, request_id={name!r})",
         )
 
     def _earlier_request_record(self, kind: type[Record], request_id: str | None) -> dict[str, Any] | None:
@@ -98,20 +108,25 @@ class Wallet:
         request_id: str | None,
         tokens: int,
         pay: Callable[[str, tuple[str, ...]], T],
+        call_text: Callable[[str], str],
         owner: str | None = None,
     ) -> T:
         """Make a token payment: choose unspent entries (UTXOs) worth `tokens`, and call `pay(request ID, entry IDs)`.
 
         If the ledger already has a payment with this request ID, the same entries are passed again, so that a repeated
-        request pays only once.
+        request pays only once. `call_text(request ID)` returns that repetition as its caller would write it.
         """
         _require_integer_token_amount(tokens)
         name, owner = uuid.uuid4().hex if request_id is None else request_id, owner or self.msp_id
 
+        def send(entries: tuple[str, ...]) -> T:
+            with advising(f"Repeat it only with this call, which pays nothing twice: {call_text(name)}"):
+                return pay(name, entries)
+
         def covered(entries: tuple[str, ...]) -> T:
             if tokens > 0 and not entries:  # The contract would only say that a list is empty.
                 raise LedgerRefused("FL-TOKEN-FUNDS", f"{owner} has no tokens, and {tokens} are needed")
-            return pay(name, entries)
+            return send(entries)
 
         earlier = self._earlier_request_record(kind, request_id)
         if earlier is None:
@@ -122,7 +137,7 @@ class Wallet:
                 earlier = self._earlier_request_record(kind, request_id)
                 if earlier is None:
                     raise
-        return pay(name, tuple(earlier["inputs"]))
+        return send(tuple(earlier["inputs"]))
 
 
 def _require_integer_token_amount(tokens: object) -> None:

@@ -13,6 +13,7 @@ from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.data import DataSpec
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.client import with_newest_versions
+from fabric_fl.ledger.unknown_outcome import advising
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task
@@ -72,7 +73,7 @@ def replace_task(
     if old is None:
         if REVEALED_UPDATE not in waived(accept):
             require_no_exposed_update(ledger, draft.spec)
-        return Replacement(create_task(ledger, store, msp_id, draft), None)
+        return Replacement(_create(ledger, store, msp_id, draft), None)
     status = ledger.status(old.id)
     spec = with_newest_versions(with_original_version(draft, old).spec, old)
     wanted = replace(specification("task", json.dumps(spec)), id=old.id, sponsor=old.sponsor)
@@ -92,7 +93,7 @@ def replace_task(
     while True:
         ended = end_task(ledger, old.id)
         try:
-            return Replacement(create_task(ledger, store, msp_id, following), old.id if running else None)
+            return Replacement(_create(ledger, store, msp_id, following), old.id if running else None)
         except LedgerRefused as refusal:
             if refusal.code != "FL-TOKEN-FUNDS" or ended:
                 raise
@@ -100,6 +101,12 @@ def replace_task(
             waits(old.id)
             has_notified = True
         time.sleep(_POLL_S)
+
+
+def _create(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraft) -> Task:
+    # After the new task's end, the same call would pay for a further one.
+    with advising(f"Repeat the call only if `ledger.find_task({draft.spec['id']!r})` returns None."):
+        return create_task(ledger, store, msp_id, draft)
 
 
 def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:

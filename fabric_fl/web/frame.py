@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Hashable, Mapping
+from collections.abc import Callable, Hashable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -76,6 +76,8 @@ class ErrorPage(NonRefreshingPage):
     """The cause and the remedy."""
     again: bool
     """Whether trying again may help."""
+    sent: Sequence[tuple[str, str]]
+    """The fields of a form whose outcome is unknown, to send them again; empty for any other error."""
 
 
 class Pages:
@@ -143,9 +145,11 @@ class Pages:
             return queries.names(snapshot)
         return {}
 
-    def failure(self, request: Request, error: FabricFLError, status: int) -> Response:
+    def failure(
+        self, request: Request, error: FabricFLError, status: int, sent: Sequence[tuple[str, str]] = ()
+    ) -> Response:
         """Return an HTML error page with an error's message and remedy, and the given HTTP status."""
-        response = self.show(request, ErrorPage(error=error, again=status == 503), status)
+        response = self.show(request, ErrorPage(error=error, again=status == 503, sent=sent), status)
         if status == 503:
             response.headers["Retry-After"] = "1"
         return response

@@ -14,7 +14,7 @@ from typing import Any
 import click
 
 from fabric_fl.cli.support.group import Group
-from fabric_fl.cli.support.printed_commands import with_runnable
+from fabric_fl.cli.support.printed_commands import REPEAT_BELOW, remember_words, same_command, with_runnable
 from fabric_fl.cli.support.remedies import remedy
 from fabric_fl.errors import FabricFLError
 
@@ -26,8 +26,17 @@ def handle_errors(status: int = 1) -> Iterator[None]:
         yield
     except FabricFLError as error:
         click.echo(f"error {error.code}: {error.message}", err=True)
-        click.echo(with_runnable(remedy(error)), err=True)
+        click.echo(_advice(error), err=True)
         sys.exit(status)
+
+
+def _advice(error: FabricFLError) -> str:
+    from fabric_fl.ledger.unknown_outcome import advise, is_outcome_unknown  # It loads gRPC.
+
+    if not is_outcome_unknown(error):
+        return with_runnable(remedy(error))
+    advise(error, REPEAT_BELOW)
+    return f"{with_runnable(remedy(error))}\n  {same_command()}"
 
 
 class LazyGroup(Group):
@@ -60,6 +69,11 @@ class LazyGroup(Group):
     def _summaries(self) -> dict[str, str]:
         """Return each subcommand's line of help by name, without importing the commands."""
         return {name: line for name, (_, line) in self._lazy.items()}
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        """Parse the command line, and keep its words for an error that says how to repeat it."""
+        remember_words(ctx, args)
+        return super().parse_args(ctx, args)
 
     def invoke(self, ctx: click.Context) -> Any:
         """Run the subcommand, and turn a `FabricFLError` into a message on stderr and exit code 1."""

@@ -4,18 +4,34 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
 
 import click
 from click.core import ParameterSource
 
+from fabric_fl._command_text import command_line
+
 F = TypeVar("F", bound=Callable[..., Any])
+REPEAT_BELOW = "Repeat it only with the command below, which pays nothing twice."
 _GIVEN = "fabric_fl.given"  # key in click's context of the --home and --profile values that the user typed
 _ARGUMENTS = "fabric_fl.arguments"  # key in click's context of all the running command's arguments
 _MEMBER = "member_folder"  # key in click's context of the --profile that replaces --home
+_WORDS = "fabric_fl.words"  # key in click's context of the words that repeat the running command
 _COMMAND = re.compile(r"`(fabric-fl [^`]+)`")
+
+
+def remember_words(context: click.Context, words: Sequence[str]) -> None:
+    """Add words to those that repeat the running command: first the typed ones, then options that it has chosen."""
+    known = context.meta.setdefault(_WORDS, [])
+    end = known.index("--") if "--" in known else len(known)  # What follows `--` is no option.
+    known[end:end] = words
+
+
+def same_command() -> str:
+    """Return the command line that repeats the running command."""
+    return command_line(*click.get_current_context().meta.get(_WORDS, ()))
 
 
 def remember_arguments(context: click.Context) -> None:

@@ -26,6 +26,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 QUERIED_PROFILE = "fabric_fl.asked"
 """Key in click's context of the profile with which the command has queried the ledger."""
 _PATIENCE_SECONDS = 15.0  # short, because a person is waiting
+_COMMIT_SECONDS = 60.0  # longer than a peer needs to leave a frozen orderer
 
 
 @dataclass(frozen=True)
@@ -117,7 +118,7 @@ def open_session(profile: Path, *, is_tolerant: bool = False) -> Iterator[Sessio
     settings = loaded.participant
     with connect(loaded) as gateway:
         network = gateway.network(settings.channel)
-        ledger = FLLedger.on(network, settings.chaincode, patience=_PATIENCE_SECONDS)
+        ledger = FLLedger.on(network, settings.chaincode, patience=_PATIENCE_SECONDS, commit_patience=_COMMIT_SECONDS)
         with names_from(ledger):
             yield _ConnectedSession(network, ledger.tolerant() if is_tolerant else ledger, loaded)
     if (context := click.get_current_context(silent=True)) is not None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
+from hlf.errors import FabricError
 from hlf.osutil import portability
 
 PRIVATE = 0o600
@@ -44,6 +45,7 @@ def read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
 
     Raises:
         OSError: The file cannot be read or written.
+        FabricError: The file is empty.
     """
     if not path.exists():
         with _temporary_beside(path, make(), PRIVATE, durable=True) as temporary:
@@ -53,7 +55,19 @@ def read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
                 if not path.exists():  # a file system without links
                     temporary.replace(path)
         sync(path.parent)
-    return path.read_bytes()
+    if not (secret := path.read_bytes()).strip():
+        raise damaged_secret_error(path)
+    return secret
+
+
+def damaged_secret_error(path: Path) -> FabricError:
+    """Return the error for a file that no longer holds a whole secret, so that others could guess it."""
+    return FabricError(
+        f"the secret in {path} is damaged",
+        code="FL-SECRET-DAMAGED",
+        remedy="Restore this file from a backup. If you delete it, you get a new secret, which matches nothing that "
+        "the old one has signed or hashed.",
+    )
 
 
 @contextmanager

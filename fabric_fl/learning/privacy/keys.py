@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import hmac
 import secrets
+from contextlib import suppress
 from pathlib import Path
 
 import numpy as np
 import numpy.typing as npt
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
-from hlf.osutil.atomic_write import read_or_create_secret
+from hlf.osutil.atomic_write import damaged_secret_error, read_or_create_secret
 
 DECLARING_KEY = "declarations.key"
 _BYTES = 32
@@ -74,4 +75,8 @@ def has_declaring_key(private: Path) -> bool:
 
 def _read_or_create_key(file: Path) -> bytes:
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    return bytes.fromhex(read_or_create_secret(file, lambda: secrets.token_hex(_BYTES).encode()).decode())
+    stored = read_or_create_secret(file, lambda: secrets.token_hex(_BYTES).encode())
+    with suppress(ValueError):
+        if len(key := bytes.fromhex(stored.decode())) >= _BYTES:
+            return key
+    raise damaged_secret_error(file)

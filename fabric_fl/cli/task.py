@@ -24,7 +24,7 @@ from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, label, with_decimals, with_output
-from fabric_fl.cli.support.printed_commands import runnable
+from fabric_fl.cli.support.printed_commands import remember_words, runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
 from fabric_fl.ledger.display_names import abbreviated, all_of, called, joined, organisations
@@ -192,18 +192,21 @@ def next_(
 
 @task.command()
 @click.argument("file", type=click.Path(path_type=Path))
+@click.option("--unless-exists", metavar="TASK", help="Do nothing if this task exists, even if it has ended.")
 @with_plain
 @with_waivers
 @with_allow
 @with_profile
 @with_output
-def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out: Output) -> None:
+def replace(
+    file: Path, unless_exists: str | None, plain: bool, accept: tuple[str, ...], profile: Path, out: Output
+) -> None:
     """Cancel the task that was created from FILE, and create a new one from the file as it is now.
 
     After `cancer` comes `cancer-2`: a task never changes. If FILE has not changed, nothing happens.
     """
     from fabric_fl.coordinator import replace_task
-    from fabric_fl.reporting.series_names import newest_of
+    from fabric_fl.reporting.series_names import following_name, newest_of
     from fabric_fl.tasks.replace import count_for_replacement
     from fabric_fl.tasks.resolve import resolve
 
@@ -212,7 +215,14 @@ def replace(file: Path, plain: bool, accept: tuple[str, ...], profile: Path, out
 
     draft = _read_task_draft(file, profile, plain)
     with open_session(profile) as session:
-        draft = resolve(session.ledger, draft, newest_of(session.ledger, draft.spec["id"]))
+        if unless_exists and (existing := session.ledger.find_task(unless_exists)):
+            out.text(f"Task {existing.id} exists already.", existing.to_json())
+            return
+        newest = newest_of(session.ledger, draft.spec["id"])
+        if not unless_exists:  # After the new task's end, the same words would pay for a further one.
+            name = following_name(newest.id, draft.spec["id"]) if newest else draft.spec["id"]
+            remember_words(click.get_current_context(), ("--unless-exists", name))
+        draft = resolve(session.ledger, draft, newest)
         ready = count_for_replacement(session.ledger, session.store, session.reader, draft)
         if ready is None:
             out.text("The organisations first share initial counts. Then run this command again.", {})

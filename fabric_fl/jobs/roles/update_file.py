@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import hashlib
 import logging
 from collections.abc import Iterable
 from pathlib import Path
 
-from fabric_fl.blobs import BlobMissingError, BlobUnavailableError
+from fabric_fl.blobs import BlobCorruptError, BlobMissingError, BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.notices import warn
 
@@ -36,10 +37,16 @@ def hand_over(context: JobContext, number: int, digest: str) -> bool:
     return named
 
 
+def _is_intact(path: Path, digest: str) -> bool:
+    """Return whether a file has its digest. If it were sent again damaged, it would get a new, valid one."""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest() == digest
+
+
 def own_update(context: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
     """Return the path of this organisation's update for a round, from its private journal or from a blob store.
 
-    Return None if every store reports the file as missing. In that case, no validator can have aggregated the update.
+    Return None if every store reports the file as missing or damaged. No validator can then have aggregated it.
 
     Args:
         context: The job's context.
@@ -49,12 +56,13 @@ def own_update(context: JobContext, number: int, digest: str, size: int, others:
         others: The MSP IDs of further organisations whose stores may hold it.
     """
     entry, path = context.journal.update(number), context.journal.masked_path(number)
-    if entry is not None and entry.digest == digest and path.exists():
+    if entry is not None and entry.digest == digest and path.exists() and _is_intact(path, digest):
         return path
     try:
-        return context.reader.fetch(digest, size, [context.msp_id, *others])
+        path = context.reader.fetch(digest, size, [context.msp_id, *others])
+        return path if _is_intact(path, digest) else None  # The own store trusts a file that `hand_over` has moved.
     except BlobUnavailableError as error:
-        if set(error.reasons.values()) != {BlobMissingError.code}:
+        if set(error.reasons.values()) - {BlobMissingError.code, BlobCorruptError.code}:
             raise
         warn(
             logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is in no store", context.msp_id, number

@@ -240,3 +240,13 @@ def test_the_call_in_the_traceback_pays_once(tmp_path, monkeypatch, first):
         eval("me." + (first if "with the same arguments" in advice else advice.partition("twice: ")[2]), names)
 
         assert network["North"].balance() == 100_000 - 12
+
+
+def test_a_replacement_that_has_ended_meanwhile_is_not_replaced(run, clients, monkeypatch):
+    run(*CREATED)
+    lose_reply(monkeypatch, SubmitError("no answer"), 3)
+    errors = run("1 task replace 20.yaml", status=1)
+
+    run("1 task cancel t-2", f"1 {advised(errors)}")
+
+    assert balances(clients) == (100, 100, 100)

@@ -10,6 +10,7 @@ from __future__ import annotations
 import tempfile
 from collections import deque
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 
 from fabric_fl._text import listed
@@ -93,7 +94,8 @@ def recomputed_rounds(
     """Recompute round `number`, or all rounds, for a verdict. The errors are those of `replay_task`."""
     with tempfile.TemporaryDirectory(prefix="fabric-fl-audit-") as folder:
         running = Replay(ledger, reader, task_id, Path(folder))
-        yield from for_verdict(running.rounds() if number is None else [running.round(number)], running.task_findings)
+        rounds = running.rounds() if number is None else [running.round(number)]
+        yield from (replace(each, had_ended=running.has_ended) for each in for_verdict(rounds, running.task_findings))
 
 
 class Replay:
@@ -104,6 +106,7 @@ class Replay:
 
     Attributes:
         task_findings: Findings about the task as a whole. Complete once the iterator from `rounds` is exhausted.
+        has_ended: Whether the task had ended, and all its rounds were settled, when its accounts were read.
     """
 
     def __init__(
@@ -129,6 +132,7 @@ class Replay:
         self._settled = {scored.round: scored for scored in scores}
         self._settlements = [scored.settlement for scored in scores if scored.settlement is not None]
         self.task_findings: list[Finding] = []
+        self.has_ended = self._head.status != RUNNING and not self._head.unsettled
 
     def rounds(self) -> Iterator[RoundReplay | UncommittedRound]:
         """Recompute the task's rounds, in order."""
@@ -166,7 +170,7 @@ class Replay:
         if committed is not None:
             self._start = RoundStart.committed_by(self._task_inputs, committed)
         if wanted.status == COMMITTED:
-            return self._replay_committed_round(wanted, before, refused, last=False)
+            return self._replay_committed_round(wanted, before, refused, last=wanted.j == self._head.j)
         return self._check_uncommitted_round(wanted, before, refused)
 
     def _check_accounts(self) -> Iterator[Finding]:

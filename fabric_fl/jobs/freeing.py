@@ -182,9 +182,12 @@ class EndedTasks:
         task = self._tasks[head.task]
         models = list(self._ledger.records(Model, {"task": task.id}))
         best = None if keeps_all_models(task) else self._needed.best(self._ledger, task, head)
-        statement = FreeingStatement(None) if best is None else FreeingStatement.keeping(best)
         of_models, journal = _digests_of(models), self._journal(task.id)
         sizes = self._sizes(of_models | set(self._update_digests(head, models, journal)))
+        if best and (record := self._needed.freed(head)):  # Earlier releases kept fewer of the best models.
+            best = [number for number in best if models[number].digest in record.kept]
+            models = [model for model in models if model.digest in record.kept or model.digest in sizes]
+        statement = FreeingStatement(None) if best is None else FreeingStatement.keeping(best)
         obstacle = self._obstacle(head)
         # Comparing with all other tasks takes time, and is pointless if only the models of the statement are left.
         needed = _digests_of(model for model in models if statement.keeps(head, model.j))

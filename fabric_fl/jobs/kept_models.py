@@ -102,8 +102,9 @@ class NeededModels:
         return self._of(task).best(ledger, head)
 
     def record(self, ledger: FLLedger, task: Task, head: Head, *, is_freed: bool = False) -> KeptRecord:
-        """Store and return what an ended task keeps. A task that was freed stays freed."""
-        is_freed = is_freed or self.freed(head) is not None
+        """Store and return what an ended task keeps. The record of a freed task stays as it is."""
+        if record := self.freed(head):
+            return record
         record = KeptRecord(head.model, sorted(self._of(task).kept(ledger, head, is_freed=is_freed)), is_freed)
         record.write(self._private, task.id)
         return record

@@ -44,6 +44,7 @@ class RecomputedRound:
         gap: Why the model could not be recomputed; None if nothing was lacking.
         freed_by: MSP IDs of the organisations that have freed its files.
         blamed: MSP IDs of the organisations whose records are wrong.
+        had_ended: Whether the task had ended, and all its rounds were settled, when the audit began.
     """
 
     number: int
@@ -54,6 +55,7 @@ class RecomputedRound:
     gap: Gap | None = None
     freed_by: tuple[str, ...] = ()
     blamed: tuple[str, ...] = ()
+    had_ended: bool = True
 
 
 @dataclass(frozen=True)
@@ -68,6 +70,7 @@ class TaskVerdict:
         warnings: Sentences that say that the result was withdrawn or replaced, or its data revoked.
         faults: What is wrong with an export, apart from its rounds.
         is_export: Whether the source is an export, in which only the exporter says who has freed files.
+        skipped: The number of aborted rounds that an audit of other rounds did not examine.
     """
 
     task: str
@@ -77,14 +80,17 @@ class TaskVerdict:
     warnings: tuple[str, ...] = ()
     faults: tuple[str, ...] = ()
     is_export: bool = False
+    skipped: int = 0
 
     @classmethod
     def read(cls, ledger: FLLedger, task: str, rounds: Iterable[RecomputedRound] = ()) -> Self:
         """Return the verdict from the rounds that were examined, and from what the ledger has now."""
         head, examined = ledger.head(task), tuple(rounds)
         committed = max(head.j, sum(bool(each.committed) for each in examined))  # A copy of the ledger can lag.
-        has_ended = head.status != RUNNING and not head.unsettled
-        return cls(task, examined, committed, has_ended, warnings_about(ledger, task))
+        has_ended = head.status != RUNNING and not head.unsettled and all(each.had_ended for each in examined)
+        aborted = sum(not each.committed for each in examined if each.number)
+        skipped = head.round - head.j - aborted if has_ended and examined else 0
+        return cls(task, examined, committed, has_ended, warnings_about(ledger, task), skipped=skipped)
 
     @property
     def recomputed(self) -> list[int]:
@@ -114,13 +120,13 @@ class TaskVerdict:
         """`DIFFERS` if anything is wrong, `IDENTICAL` if all rounds were recomputed, and otherwise `NOT_RECOMPUTED`."""
         if self.wrong:
             return DIFFERS
-        return IDENTICAL if 0 < self.committed == len(self.recomputed) else NOT_RECOMPUTED
+        return IDENTICAL if 0 < self.committed == len(self.recomputed) and not self.skipped else NOT_RECOMPUTED
 
     @property
     def holds(self) -> bool:
         """Whether nothing is wrong, and all rounds within the horizon, to which all members agreed, were recomputed."""
         expired = sum(gap == "horizon" for gap in self.gaps.values())
-        return not self.wrong and 0 < len(self.recomputed) == self.committed - expired
+        return not (self.wrong or self.skipped) and 0 < len(self.recomputed) == self.committed - expired
 
     @property
     def tone(self) -> str:
@@ -173,7 +179,7 @@ class TaskVerdict:
             yield f"{_rounds(rounds)} could not be recomputed, because " + _reason(gap, freed_by) + "."
         if self.is_export and "freed" in self.gaps.values():
             yield "Only the exporter says that these files were freed."
-        if unexamined := self.committed - len(self.recomputed) - len(self.gaps):
+        if unexamined := self.committed + self.skipped - len(self.recomputed) - len(self.gaps):
             yield f"{count_of(unexamined, 'round')} {'was' if unexamined == 1 else 'were'} not examined here."
         if not self.has_ended and not self.wrong:
             yield "The task had not ended, so its later rounds and payments are not covered."

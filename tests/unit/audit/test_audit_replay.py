@@ -13,9 +13,10 @@ from organisations import ORGANISATIONS, TASK, Consortium, FlippedBit
 
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.audit import RoundReplay, replay
-from fabric_fl.audit.replay import Replay
+from fabric_fl.audit.replay import Replay, recomputed_rounds
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.reporting.verdict import TaskVerdict
 from fl_chaincode import hashes
 from fl_chaincode.incentives import settlement
 from fl_chaincode.records import COMMITTED, Model, Round, Settlement
@@ -382,3 +383,32 @@ def test_without_an_expired_blob_later_rounds_are_recomputed_from_what_was_commi
 
 def test_fixture_task_has_three_committed_rounds(consortium: Consortium) -> None:
     assert [round_.status for round_ in consortium.ledgers["Org1MSP"].rounds(TASK)] == [COMMITTED] * 3
+
+
+def test_a_verdict_on_the_last_round_alone_covers_the_accounts(consortium: Consortium, tmp_path: Path) -> None:
+    ledger = Doctored(consortium.ledgers["Org1MSP"], escrow=lambda record: record | {"amount": 1})
+    (last,) = recomputed_rounds(ledger, BlobReader(BlobStore(tmp_path), consortium.stores), TASK, 3)
+    assert last.outcome == "differs"
+
+
+def test_a_verdict_is_not_green_if_its_rounds_were_examined_before_the_last_payment(
+    consortium: Consortium, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ledger, reader = consortium.ledgers["Org1MSP"], BlobReader(BlobStore(tmp_path), consortium.stores)
+    status = ledger.status(TASK)
+    with monkeypatch.context() as patch:
+        patch.setattr(ledger, "status", lambda _: setting(head=setting(unsettled=(3,))(status.head))(status))
+        early = tuple(recomputed_rounds(ledger, reader, TASK))
+    assert TaskVerdict.read(ledger, TASK, early).tone == ""
+
+
+def test_a_verdict_is_not_green_if_an_aborted_round_was_not_examined(
+    consortium: Consortium, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ledger = consortium.ledgers["Org1MSP"]
+    head = ledger.head(TASK)
+    rounds = tuple(recomputed_rounds(ledger, BlobReader(BlobStore(tmp_path), consortium.stores), TASK))
+    assert TaskVerdict.read(ledger, TASK, rounds).tone == "good"
+    monkeypatch.setattr(ledger, "head", lambda _: dataclasses.replace(head, round=4))
+    verdict = TaskVerdict.read(ledger, TASK, rounds)
+    assert (verdict.tone, verdict.notes) == ("", ("1 round was not examined here.",))

@@ -411,3 +411,12 @@ def test_a_bucket_is_freed_without_listing_only_after_it_took_the_statement(call
         assert call("audit", TASK, organisation=2).stderr.splitlines()[0] == ALL_FREED
         assert not any("?" in line for line in server.asked)
         server.empty()
+
+
+def test_a_report_does_not_fill_a_freed_store_again(call, site, ledger):
+    free(call)
+
+    assert call("report", TASK, "--out", site / "report.html").exit_code == 0
+
+    assert blobs(site) == staying(ledger)
+    assert "4 of 4 committed rounds were recomputed" in (site / "report.html").read_text()

@@ -1,5 +1,6 @@
 """Retention and freeing keep the same models: the best by each metric, and those that an evaluation names."""
 
+import json
 import threading
 
 import numpy as np
@@ -77,3 +78,18 @@ def test_a_task_that_an_earlier_release_has_freed_is_known(tmp_path):
 
 def test_a_statement_names_as_many_models_as_its_32_bytes_hold():
     assert FreeingStatement.keeping(range(99, 9, -1)).best == set(range(91, 100))  # "freed", and 9 times 3 bytes
+
+
+def test_freeing_again_does_not_claim_a_model_that_an_earlier_release_has_deleted(tmp_path):
+    with lone_participant(tmp_path) as me:
+        me.create_task("t", fl.weights_of(zeros), rounds=5)
+        train(me)
+        store, head = BlobStore(tmp_path / "blobs"), me.ledger.head("t")
+        store.delete(me.ledger.model("t", 4).digest)
+        record = {"model": head.model, "kept": [me.ledger.model("t", j).digest for j in (0, 2, 5)]}
+        (tmp_path / "private" / ".kept").rename(tmp_path / "private" / ".freed")
+        (tmp_path / "private" / ".freed" / "t.json").write_text(json.dumps(record))
+
+        for _ in range(2):
+            assert list(ended_tasks(me, tmp_path).free("t").kept) == stored(me, tmp_path)
+            assert FreeingStatement.read(store, MSP_ID, head).best == {2}

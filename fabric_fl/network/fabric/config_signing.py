@@ -108,18 +108,21 @@ class ChannelMembers:
         def change(config: configtx_pb2.Config) -> None:
             if remove_orderer is not None:
                 remove_orderer(config)
-            if not consenters.consenters_of(config, root):
-                config.channel_group.groups[configupdate.ORDERING].groups.pop(msp_id, None)
+            ordering = config.channel_group.groups[configupdate.ORDERING].groups
+            if consenters.consenters_of(config, root):  # Changing its addresses would need the member's own signature.
+                ordering[msp_id].CopyFrom(now.config.channel_group.groups[configupdate.ORDERING].groups[msp_id])
+            else:
+                ordering.pop(msp_id, None)
                 configupdate.dismiss(msp_id)(config)
 
         return self._compute_config_update(now, change)
 
     def is_needed_for_ordering(self, now: ChannelConfig, msp_id: str) -> bool:
-        """Return whether a member runs all of the channel's orderers, or any in a network on one machine."""
+        """Return whether a member runs all of the channel's orderers."""
         if msp_id not in now.orderer_organizations:
             return False
         own = consenters.consenters_of(now.config, self._root(msp_id))
-        return not self._network.plan.here or own == consenters.consenters_of(now.config)
+        return own == consenters.consenters_of(now.config)
 
     def orderer_change(self, now: ChannelConfig, msp_id: str, wanted: Sequence[consenters.Consenter]) -> bytes:
         """Return the next serialised channel configuration update that gives a member the `wanted` orderers."""

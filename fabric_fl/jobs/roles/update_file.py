@@ -46,7 +46,7 @@ def _is_intact(path: Path, digest: str) -> bool:
 def own_update(context: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
     """Return the path of this organisation's update for a round, from its private journal or from a blob store.
 
-    Return None if every store reports the file as missing or damaged. No validator can then have aggregated it.
+    Return None if the file is missing or damaged. Others may still have read most of a damaged one.
 
     Args:
         context: The job's context.
@@ -60,11 +60,12 @@ def own_update(context: JobContext, number: int, digest: str, size: int, others:
         return path
     try:
         path = context.reader.fetch(digest, size, [context.msp_id, *others])
-        return path if _is_intact(path, digest) else None  # The own store trusts a file that `hand_over` has moved.
+        if _is_intact(path, digest):  # The own store trusts a file that `hand_over` has moved.
+            return path
     except BlobUnavailableError as error:
         if set(error.reasons.values()) - {BlobMissingError.code, BlobCorruptError.code}:
             raise
-        warn(
-            logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is in no store", context.msp_id, number
-        )
-        return None
+    warn(
+        logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is lost or damaged", context.msp_id, number
+    )
+    return None

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shlex
 import signal
 import subprocess
 import sys
@@ -24,6 +25,14 @@ from fabric_fl.cli import main
 signal.signal(signal.SIGINT, signal.default_int_handler)  # Tests that a shell runs in the background ignore it.
 main()
 """
+LOSING_A_REPLY = """
+from hlf.gateway import SubmitError
+from hlf.gateway.retry import RetryingContract
+def submit_and_lose(*arguments, submit=RetryingContract.submit):
+    submit(*arguments)
+    raise SubmitError("no answer")
+RetryingContract.submit = submit_and_lose
+"""
 NUMBERS = count()
 ENVIRONMENT = dict(os.environ)  # before `fl.flower.run` has added to it
 ALONE = "min_train_nodes=1, min_evaluate_nodes=1, min_available_nodes=1"
@@ -41,10 +50,10 @@ def in_a_folder(tmp_path, monkeypatch):
 
 
 @contextlib.contextmanager
-def process(folder, *arguments):
+def process(folder, *arguments, program=MAIN):
     folder.mkdir(exist_ok=True)
     with (folder / "log").open("a") as log:
-        command = [sys.executable, "-c", MAIN, *map(str, arguments)]
+        command = [sys.executable, "-c", program, *map(str, arguments)]
         started = subprocess.Popen(command, cwd=folder, stdout=log, stderr=log, env=ENVIRONMENT)
     try:
         yield started
@@ -358,3 +367,18 @@ def test_a_pin_that_excludes_the_installed_flower_names_the_versions_that_fit(ne
 
     assert "the app asks for flwr==1.21.0" in caplog.text
     assert "Beside fabric-fl, flwr<2,>=1." in caplog.text
+
+
+def test_after_a_lost_reply_the_advised_command_funds_the_task_once(network, tmp_path):
+    north, app = network["North"], write_app(tmp_path / "app", options=ALONE)
+    where = ["--task", "lost", "--profile", north.profile, "--node-config", "partition-id=0"]
+    creation = ["--create", "--budget", 40, "--fields", "trainers=['North']"]
+    balance, tasks = north.balance(), len(north.ledger.tasks())
+
+    with process(tmp_path, "run", app, *where, *creation, program=LOSING_A_REPLY + MAIN) as job:
+        assert (job.wait(), north.balance()) == (1, balance - 40)
+    _, *advised = shlex.split((tmp_path / "log").read_text().partition("pays nothing twice.")[2])
+    with process(tmp_path, *advised) as job:
+        assert job.wait() == 0
+
+    assert (north.balance(), len(north.ledger.tasks())) == (balance, tasks + 1)  # North has paid only itself.

@@ -104,7 +104,7 @@ def test_an_optimizers_state_among_plain_arrays_gets_a_warning_whose_remedies_wo
 
     averaged.trainer((X, Y), model=model, fit=print)
 
-    patterns = json.loads(re.search(r"averages an optimizer's state.*local=(\[.*\])", caplog.text)[1])
+    patterns = json.loads(re.search(r"averages an optimizer's state.*local=(\[.*\])\)", caplog.text)[1])
     caplog.clear()
     assert OwnTask(tmp_path, model, {"local": patterns}).names == ["0.w"]
     assert OwnTask(tmp_path, model, {"send": "1.*"}).names == averaged.names

@@ -34,7 +34,10 @@ class ListeningError(FabricFLError):
 def metrics_token(folder: Path) -> bytes:
     """Return the bearer token for /metrics from its file in `folder`. The first call creates both."""
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    return read_or_create_secret(folder / METRICS_TOKEN, lambda: secrets.token_urlsafe(_TOKEN_BYTES).encode()).strip()
+    file = folder / METRICS_TOKEN
+    if file.exists():  # An operator may empty it, so that no token is accepted.
+        return file.read_bytes().strip()
+    return read_or_create_secret(file, lambda: secrets.token_urlsafe(_TOKEN_BYTES).encode()).strip()
 
 
 def bind(host: str, port: int, remedies: Mapping[int | None, str]) -> socket.socket:

@@ -82,7 +82,7 @@ MEANINGS = {
     # Your data
     "FL-WARN-UNSCALED": "Training works best if features and targets are about 1 in size. All organisations must scale "
     "them by the same numbers, such as those of `column_statistics`.",
-    "FL-WARN-TABLE": "A table may not have been read as you intend. `fabric-fl data check FILE` shows how it is read.",
+    "FL-WARN-TABLE": "A table may not have been read as you intend. `fabric-fl docs data` says how to check it.",
     "FL-WARN-COLUMN-NAMES": "Without a schema, a model takes columns by position, whatever their names.",
     "FL-WARN-CLASSES": "Your data have another number of classes than the model, so their numbers may mean other "
     "classes than elsewhere.",
@@ -159,7 +159,7 @@ MEANINGS = {
     "FL-WARN-DATA-DIFFER": "A member's own update fits its records far better than the others' do. That is normal if "
     "its records really differ; otherwise, compare units, columns and the codes of labels.",
     "FL-WARN-WORSE-THAN-BEST": "The task's last model has a clearly higher loss than its best one, because of "
-    "overfitting, a high learning rate or a harmful update. `me.best` and `fabric-fl models export` take the best.",
+    "overfitting, a high learning rate or a harmful update. `me.best(task)` fetches the best one.",
     "FL-WARN-MEDIAN-OF-TWO": "The median of two updates, or of two masking groups, is their mean, and does not stop a "
     "liar. With a higher `min_updates`, rounds wait for a third.",
     "FL-WARN-DIVERGES": "The newest model is far worse than an earlier one, usually because of a high learning rate or "

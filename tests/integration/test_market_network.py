@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from fabric_programs import needs_fabric
 from task_processes import running_network
+from waiting import wait_for
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.network.consortium import Consortium
@@ -97,7 +98,8 @@ def test_concurrent_payments_to_one_account_all_arrive(ledgers):
 
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(pay, payments))
-    assert ledgers[ORG3].balance(ORG3) == held + sum(entry.amount for _, entry in payments)
+    expected = held + sum(entry.amount for _, entry in payments)
+    wait_for(lambda: ledgers[ORG3].balance(ORG3) == expected)  # The recipient's peer can be a block behind.
     assert conserved(ledgers[ORG3]) == SUPPLY
 
 

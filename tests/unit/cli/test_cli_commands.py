@@ -27,7 +27,7 @@ def test_a_command_declares_what_its_function_takes(command):
     taken, function = set(), command.callback
     while function is not None:  # a decorator may take some options out, and says whom it has wrapped
         parameters = inspect.signature(function, follow_wrapped=False).parameters.values()
-        taken |= {parameter.name for parameter in parameters if parameter.kind is not parameter.VAR_KEYWORD}
+        taken |= {each.name for each in parameters if each.kind not in (each.VAR_POSITIONAL, each.VAR_KEYWORD)}
         function = getattr(function, "__wrapped__", None)
     assert taken - MADE == {param.name for param in command.params if param.expose_value}
 
@@ -55,6 +55,6 @@ def test_commands_in_the_manual_and_in_messages_are_accepted(typed, whole, monke
 
 
 def test_the_help_has_each_command_once_below_a_heading():
-    shown = CliRunner().invoke(main, ["--help"]).stdout.partition("\nGet started:")[2]
+    shown = CliRunner().invoke(main, ["--help"]).stdout.partition("\nFrom a network to an audited model:")[2]
 
     assert sorted(re.findall(r"^  ([a-z]+)  ", shown, re.MULTILINE)) == sorted(main.list_commands(click.Context(main)))

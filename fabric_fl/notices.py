@@ -104,7 +104,7 @@ def _checked(action: str, given: str) -> tuple[str, str]:
     return code, action
 
 
-def unfiltered(notices: Iterable[Notice]) -> list[Notice]:
+def apply_filters(notices: Iterable[Notice]) -> list[Notice]:
     """Return the notices that no filter silences, or raise WarningError if a filter makes one an error."""
     filters = current_filters()
     kept = [notice for notice in notices if filters.get(notice.code) != "ignore"]
@@ -134,7 +134,7 @@ class Channel:
     def to_log(cls, logger: logging.Logger, callback: Notify | None = None) -> Channel:
         """Return a channel to a logger, and to a user's callback.
 
-        Beside a callback, the log gets no notes on progress. It gets warnings only if the program has set up logging,
+        With a callback, the log gets no notes on progress. It gets warnings only if the program has set up logging,
         because Python would otherwise print them a second time.
         """
 
@@ -148,7 +148,7 @@ class Channel:
 
     def __call__(self, notice: Notice) -> None:
         """Show a notice, drop it, or raise WarningError, as the filters say."""
-        if unfiltered([notice]):
+        if apply_filters([notice]):
             self._show(notice)
 
 

@@ -28,7 +28,7 @@ from fabric_fl.cli.support.printed_commands import remember_words, runnable
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.cli.support.wait_for_counts import await_counts, missing_lines
 from fabric_fl.ledger.display_names import abbreviated, all_of, called, joined, organisations
-from fabric_fl.notices import Notice, unfiltered
+from fabric_fl.notices import Notice, apply_filters
 
 if TYPE_CHECKING:
     from fabric_fl.coordinator import TaskDraft
@@ -441,7 +441,7 @@ def _read_task_draft(file: Path, profile: Path, plain: bool) -> TaskDraft:
             return fetch_model(session.ledger, session.reader, earlier, number)
 
     draft = read_task_file(file, fetch)
-    _print_notes(unfiltered(draft.notes))
+    _print_notes(apply_filters(draft.notes))
     return draft.plain() if plain else draft
 
 

@@ -12,20 +12,19 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
-from fabric_fl.notices import Channel, Notice, Notify, coded, current_filters, unfiltered
+from fabric_fl.notices import Channel, Notice, Notify, apply_filters, coded, current_filters
 from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.first_model import first_model_warning
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.registration_check import require_enough_registered
-from fabric_fl.tasks.resolve import resolve, with_msp_ids, with_original_version
+from fabric_fl.tasks.resolve import resolve, task_of, with_msp_ids, with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
 
 __all__ = ["create_task", "entries_covering", "require_funds"]
-from fabric_fl.tasks.resolve import task_of
-from fl_chaincode.errors import FLError
 
 _TO_LOG = Channel.to_log(logging.getLogger(__name__))
 
@@ -49,8 +48,8 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     if draft.request is not None and "data" in draft.spec:
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
-    _require_no_filtered_warning(draft)
-    for notice in unfiltered(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial))):
+    _raise_if_warning_is_error(draft)
+    for notice in apply_filters(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial))):
         notify(notice)
     # The model is stored first, so that it is available as soon as the task can be read.
     initial = store.put(draft.initial)
@@ -58,18 +57,18 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     created = pay_from(ledger, msp_id, budget, lambda inputs: ledger.create_task(draft.spec, inputs))
     if not store.has(initial.digest):  # It was also a model of an ended task, which has just been freed.
         store.put(draft.initial)
-    notices = unfiltered((*task_notices(created), *_revoked_data_notices(ledger, created.id)))
+    notices = apply_filters((*task_notices(created), *_revoked_data_notices(ledger, created.id)))
     names = {member.msp_id: member.name for member in ledger.participants()} if notices else {}
     for notice in notices:
         notify(Notice(notice.code, named(notice, names)))
     return created
 
 
-def _require_no_filtered_warning(draft: TaskDraft) -> None:
+def _raise_if_warning_is_error(draft: TaskDraft) -> None:
     """Raise WarningError if the task would get a warning that a filter makes an error."""
     if current_filters():
         with suppress(FLError):  # The contract says what is wrong with such a task.
-            unfiltered((*task_notices(task_of(draft.spec, None)), *unmasked_notices(draft.spec)))
+            apply_filters((*task_notices(task_of(draft.spec, None)), *unmasked_notices(draft.spec)))
 
 
 def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[Notice]:
@@ -98,12 +97,12 @@ def checked_draft(
     """
     draft = resolve(ledger, draft)
     require_enough_registered(ledger, draft.spec)
-    _require_no_filtered_warning(draft)
+    _raise_if_warning_is_error(draft)
     require_funds(ledger, msp_id, draft)
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     if SITE_COLUMN not in waived(accept):
         require_no_site_column(ledger, draft.spec)
-    return draft, unfiltered(coded("FL-WARN-REVEALED-UPDATE", *notes))
+    return draft, apply_filters(coded("FL-WARN-REVEALED-UPDATE", *notes))
 
 
 def require_funds(ledger: FLLedger, msp_id: str, draft: TaskDraft) -> None:

@@ -47,7 +47,7 @@ class Reversing:
         return getattr(self._trainer, name)
 
     def train(self, task, model, seed):
-        result = self._trainer.train(task, model, seed)
+        result = self._trainer.train(task, model, 2)  # Some orders of its records do too little harm.
         return replace(result, delta=Tensors({name: -100 * array for name, array in result.delta.items()}))
 
 

@@ -49,8 +49,13 @@ class Folder:
 
     def run(self, *arguments: str, check: bool = True, **environment: str) -> subprocess.CompletedProcess[str]:
         """Run a program to its end."""
-        process = self.start(*arguments, **environment)
-        printed, errors = process.communicate(timeout=170)
+        with self.start(*arguments, **environment) as process:
+            try:
+                printed, errors = process.communicate(timeout=170)
+            except subprocess.TimeoutExpired as late:
+                raise AssertionError(f"{arguments} did not end: {(late.stderr or b'').decode()}") from None
+            finally:
+                process.kill()
         assert not (check and process.returncode), f"{arguments}: {errors}"
         return subprocess.CompletedProcess(arguments, process.returncode, printed, errors)
 

@@ -67,14 +67,16 @@ def orderers(site: Company) -> list[str]:
     return sorted(each["member"] for each in json.loads(site.shell("fabric-fl orderer list --format json").stdout))
 
 
+def commits(writer: Company, name: str) -> None:
+    wait_for(lambda: writer.shell(f"fabric-fl participant register '{name}' {OWN}", check=False).returncode == 0, 90)
+
+
 def commits_without(stopped: Company, writer: Company, name: str) -> None:
     """Check that a transaction commits while one site's orderer is stopped, so that all the others take part."""
     supervisor = Supervisor(Home.at(stopped.machine.folder / ".network"))
     supervisor.stop(f"orderer0-{stopped.name}")
     try:
-        wait_for(
-            lambda: writer.shell(f"fabric-fl participant register '{name}' {OWN}", check=False).returncode == 0, 90
-        )
+        commits(writer, name)
     finally:
         supervisor.restart(f"orderer0-{stopped.name}")
 
@@ -129,7 +131,9 @@ def test_a_backup_from_before_a_newcomer_follows_the_ledger_and_rejoins(sites: C
 
 def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(sites: Companies) -> None:
     org1, org2, org3 = (sites[name] for name in ("org1", "org2", "org3"))
-    org3.shell("fabric-fl network down; cp -a .network copy; fabric-fl network up")
+    org3.shell("fabric-fl network down; cp -a .network copy")
+    commits(org1, "Another leads")  # Only a leader that stays in office remembers what the copy has forgotten.
+    org3.shell("fabric-fl network up")
     org3.shell(f"fabric-fl participant register 'After the copy' {OWN}")
     org3.shell("fabric-fl network down; rm -r .network; mv copy .network")
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import hashlib
 import logging
 from collections.abc import Iterable
 from pathlib import Path
 
+from fabric_fl.aggregation.files import file_digest
 from fabric_fl.blobs import BlobCorruptError, BlobMissingError, BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.notices import warn
@@ -39,8 +39,8 @@ def hand_over(context: JobContext, number: int, digest: str) -> bool:
 
 def _is_intact(path: Path, digest: str) -> bool:
     """Return whether a file has its digest. If it were sent again damaged, it would get a new, valid one."""
-    with path.open("rb") as file:
-        return hashlib.file_digest(file, "sha256").hexdigest() == digest
+    with path.open("rb", buffering=0) as file:
+        return file_digest(file) == digest
 
 
 def own_update(context: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:

@@ -51,6 +51,13 @@ class Network:
         for ledger in self.ledgers.values():  # another organisation's peer has the block a little later
             wait_for(lambda ledger=ledger: any(created.id == task for created in ledger.tasks()), 30)
 
+    def wait_for_peers(self) -> None:
+        """Wait until every organisation's peer has the blocks that any of them has now."""
+        with ExitStack() as gateways:
+            channels = [gateways.enter_context(connect(folder)).network("fl") for folder in self.folders]
+            highest = max(channel.height() for channel in channels)
+            wait_for(lambda: all(channel.height() >= highest for channel in channels), 30)
+
     def start(self, index: int, task: str, *fatal: str) -> subprocess.Popen[str]:
         command = [sys.executable, str(PROGRAM), str(self.folders[index]), str(index), task, *fatal]
         process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)

@@ -7,8 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from fabric_programs import needs_fabric
-from task_processes import running_network
-from waiting import wait_for
+from task_processes import Network, running_network
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.network.consortium import Consortium
@@ -19,15 +18,21 @@ SUPPLY = 3 * 40
 
 
 @pytest.fixture(scope="module", params=["devnet", pytest.param("fabric", marks=needs_fabric)])
-def ledgers(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[dict[str, FLLedger]]:
-    """Each organisation's view of the ledger; each holds forty tokens in entries of ten."""
+def network(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Network]:
+    """A network in which each organisation holds forty tokens in entries of ten."""
     home = tmp_path_factory.mktemp("market") / ".network"
     with running_network(home, Consortium.default(3).on_free_ports(), request.param) as network:
         for to in (ORG1, ORG2, ORG3):
             for number in range(4):
                 for voter in (ORG1, ORG2):
                     network.ledgers[voter].issue(f"{to.lower()}-{number}", to, 10)
-        yield network.ledgers
+        yield network
+
+
+@pytest.fixture
+def ledgers(network: Network) -> dict[str, FLLedger]:
+    network.wait_for_peers()
+    return network.ledgers
 
 
 def conserved(ledger: FLLedger) -> int:
@@ -35,9 +40,10 @@ def conserved(ledger: FLLedger) -> int:
     return entries + sum(lock.amount for lock in ledger.records(Lock))
 
 
-def test_only_one_of_two_concurrent_buyers_takes_an_offer_and_tokens_are_conserved(ledgers):
+def test_only_one_of_two_concurrent_buyers_takes_an_offer_and_tokens_are_conserved(network, ledgers):
     entry = ledgers[ORG1].entries(ORG1)[0]
     ledgers[ORG1].make_offer("sale", [entry.id], amount=7, price=500, currency="EUR")
+    network.wait_for_peers()
 
     def take(buyer: str) -> str:
         try:
@@ -47,12 +53,14 @@ def test_only_one_of_two_concurrent_buyers_takes_an_offer_and_tokens_are_conserv
 
     with ThreadPoolExecutor() as pool:
         answers = list(pool.map(take, (ORG2, ORG3)))
+    network.wait_for_peers()
     offer = ledgers[ORG1].offer(ORG1, "sale")
     assert sorted(answers) == sorted(["FL-OFFER-STATUS", offer.buyer])
     assert conserved(ledgers[ORG1]) == SUPPLY
     assert offer.reference == f"invoice of {offer.buyer}"
     settled = ledgers[ORG1].confirm_offer("sale", offer.reference)
     assert ledgers[ORG1].confirm_offer("sale", offer.reference) == settled
+    network.wait_for_peers()
     assert conserved(ledgers[ORG1]) == SUPPLY
     assert list(ledgers[ORG2].records(Lock)) == []
     history = list(ledgers[ORG3].history(settled.key, page_size=2))
@@ -60,11 +68,13 @@ def test_only_one_of_two_concurrent_buyers_takes_an_offer_and_tokens_are_conserv
     assert [offer.status for offer in ledgers[ORG3].records(Offer, {"currency": "EUR"})] == ["settled"]
 
 
-def test_a_confirmation_and_a_refund_at_once_end_the_order_once(ledgers):
+def test_a_confirmation_and_a_refund_at_once_end_the_order_once(network, ledgers):
     ledgers[ORG2].publish_prices("first", {"gpu-hour": 3})
+    network.wait_for_peers()
     entry = ledgers[ORG1].entries(ORG1)[0]
     wanted = {"provider": ORG2, "service": "gpu-hour", "version": 1, "quantity": 1, "job": "train"}
     order = ledgers[ORG1].place_order("job", [entry.id], **wanted)
+    network.wait_for_peers()
     before = {organisation: ledgers[ORG1].balance(organisation) for organisation in (ORG1, ORG2)}
     ends = [
         lambda: ledgers[ORG1].confirm_order("job"),
@@ -80,6 +90,7 @@ def test_a_confirmation_and_a_refund_at_once_end_the_order_once(ledgers):
 
     with ThreadPoolExecutor() as pool:
         answers = set(pool.map(end, range(3)))
+    network.wait_for_peers()
     after = ledgers[ORG1].order(ORG1, "job")
     assert answers == {after.status, "FL-ORDER-ENDED"}
     gained = {organisation: ledgers[ORG1].balance(organisation) - before[organisation] for organisation in (ORG1, ORG2)}
@@ -88,7 +99,7 @@ def test_a_confirmation_and_a_refund_at_once_end_the_order_once(ledgers):
     assert conserved(ledgers[ORG1]) == SUPPLY
 
 
-def test_concurrent_payments_to_one_account_all_arrive(ledgers):
+def test_concurrent_payments_to_one_account_all_arrive(network, ledgers):
     held = ledgers[ORG3].balance(ORG3)
     payments = [(owner, entry) for owner in (ORG1, ORG2) for entry in ledgers[owner].entries(owner)]
 
@@ -98,8 +109,8 @@ def test_concurrent_payments_to_one_account_all_arrive(ledgers):
 
     with ThreadPoolExecutor(8) as pool:
         list(pool.map(pay, payments))
-    expected = held + sum(entry.amount for _, entry in payments)
-    wait_for(lambda: ledgers[ORG3].balance(ORG3) == expected)  # The recipient's peer can be a block behind.
+    network.wait_for_peers()
+    assert ledgers[ORG3].balance(ORG3) == held + sum(entry.amount for _, entry in payments)
     assert conserved(ledgers[ORG3]) == SUPPLY
 
 

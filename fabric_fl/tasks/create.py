@@ -48,8 +48,8 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     if draft.request is not None and "data" in draft.spec:
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
-    _raise_if_warning_is_error(draft)
-    for notice in apply_filters(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial))):
+    raise_if_warning_is_error(draft)
+    for notice in first_model_notices(ledger, draft):
         notify(notice)
     # The model is stored first, so that it is available as soon as the task can be read.
     initial = store.put(draft.initial)
@@ -64,11 +64,16 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
     return created
 
 
-def _raise_if_warning_is_error(draft: TaskDraft) -> None:
+def raise_if_warning_is_error(draft: TaskDraft) -> None:
     """Raise WarningError if the task would get a warning that a filter makes an error."""
     if current_filters():
         with suppress(FLError):  # The contract says what is wrong with such a task.
             apply_filters((*task_notices(task_of(draft.spec, None)), *unmasked_notices(draft.spec)))
+
+
+def first_model_notices(ledger: FLLedger, draft: TaskDraft) -> list[Notice]:
+    """Return the warning about the task's first model, if any; raise WarningError if a filter makes it an error."""
+    return apply_filters(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial)))
 
 
 def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[Notice]:
@@ -97,7 +102,7 @@ def checked_draft(
     """
     draft = resolve(ledger, draft)
     require_enough_registered(ledger, draft.spec)
-    _raise_if_warning_is_error(draft)
+    raise_if_warning_is_error(draft)
     require_funds(ledger, msp_id, draft)
     notes = [] if REVEALED_UPDATE in waived(accept) else list(require_no_exposed_update(ledger, draft.spec))
     if SITE_COLUMN not in waived(accept):

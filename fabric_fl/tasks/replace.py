@@ -16,7 +16,7 @@ from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.unknown_outcome import advising
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
-from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.create import create_task, first_model_notices, raise_if_warning_is_error
 from fabric_fl.tasks.guard_choice import with_guard
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.resolve import with_original_version
@@ -87,6 +87,8 @@ def replace_task(
     following = replace(draft, spec=guarded | {"id": name})
     if REVEALED_UPDATE not in waived(accept):
         require_no_exposed_update(ledger, following.spec)
+    raise_if_warning_is_error(following)
+    first_model_notices(ledger, following)  # A filter's error must come before the old task is cancelled.
     if running and not status.cancelled:
         ledger.cancel_task(old.id)
     has_notified = False
@@ -120,6 +122,7 @@ def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader
     """
     from fabric_fl.tabular.counts_creation import count_data
 
+    raise_if_warning_is_error(draft)
     old = newest_of(ledger, draft.spec["id"])
     if old is None or old.data is None or "data" not in draft.spec:
         return count_data(ledger, store, reader, draft)

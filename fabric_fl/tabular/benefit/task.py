@@ -24,6 +24,7 @@ from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import KINDS, kind_of
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import apply_filters, coded
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.paired_test import Differences
 from fabric_fl.tasks.taskgroup import BENEFIT, benefit_id, question_name
@@ -127,13 +128,20 @@ def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions |
                         f"Your organisation has fewer than {least} held-out people, so it adds nothing to the benefit."
                     )
                 else:
+                    _raise_if_error(notice)
                     guard.begin(name, benefit_task.id, hashes.take(choice.taken), least, compare=False)
                     sums = taken.differences()
         except DataError as error:
             notice = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
+    _raise_if_error(notice)
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
     write_atomically(file, json.dumps(astuple(sums)), mode=PRIVATE, durable=True)
     return notice
+
+
+def _raise_if_error(notice: str) -> None:
+    """Apply the filters before anything is stored, so that the call can be repeated with a corrected table."""
+    apply_filters(coded("FL-WARN-WITHHELD-METRICS", notice))
 
 
 def saved_sums(private: Path, task: TrainingTask) -> list[float]:

@@ -172,11 +172,15 @@ def test_the_wait_for_a_task_ends_when_its_question_is_withdrawn_after_the_count
     me.close()
 
 
-def test_holdout_of_fewer_than_ten_people_is_not_added_to_the_benefit(tmp_path, worker, caplog):
+def test_holdout_of_fewer_than_ten_people_is_not_added_to_the_benefit(tmp_path, worker, caplog, monkeypatch):
     few = Study(tmp_path, worker, "{kind: numpy-mlp, hidden: 0}", SCHEMA, people(75))
     few.task_file.write_text(f"{few.task_file.read_text()}masking: {{groups: 1}}\nrounds: 1\n")
     few.create()
     few.run()
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-WITHHELD-METRICS")
+    with pytest.raises(FabricFLError, match="fewer than 10 held-out people"):
+        learnt(few)
+    monkeypatch.delenv("FABRIC_FL_WARNINGS")
 
     assert set(learnt(few)) <= {"The benefit is not known, because no organisation has held out enough records."}
     assert "fewer than 10 held-out people, so it adds nothing to the benefit." in caplog.text

@@ -13,8 +13,10 @@ from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import DataSpec
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.memory import MemoryLedger
+from fabric_fl.notices import WarningError
 from fabric_fl.tasks.continuation import next_task
-from fabric_fl.tasks.replace import replace_task
+from fabric_fl.tasks.create import checked_draft
+from fabric_fl.tasks.replace import count_for_replacement, replace_task
 
 CREATOR = ORGANISATIONS[0]
 COUNTS = {"days": (0, *[3] * 64), "age": (0, *[3] * 64), "shock": (0, 96, 96)}
@@ -56,6 +58,20 @@ def test_only_a_changed_file_replaces_the_task_and_gets_the_newest_version(earli
     assert replace_task(ledger, store, CREATOR, draft_of(tmp_path)) == (task, None)
     new, cancelled = replace_task(ledger, store, CREATOR, draft_of(tmp_path, rate=0.1))
     assert (cancelled, json.loads(new.model.architecture)["v"]) == ("stay", 3)
+
+
+def test_an_error_filter_stops_a_plain_analysis_before_its_counts(earlier, tmp_path, monkeypatch):
+    ledger, store, _ = earlier
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-NOT-MASKED")
+    file = tmp_path / "stay.yaml"
+    file.write_text(file.read_text().replace("trees, rate: 0.3", "numpy-mlp") + "masking: {groups: 1}\n")
+    checked_draft(ledger, CREATOR, read_task_file(file))
+    file.write_text(file.read_text().replace("{groups: 1}", "false"))
+
+    with pytest.raises(WarningError):
+        checked_draft(ledger, CREATOR, read_task_file(file))
+    with pytest.raises(WarningError):
+        count_for_replacement(ledger, store, None, read_task_file(file))
 
 
 def test_a_repetition_keeps_the_version(earlier):

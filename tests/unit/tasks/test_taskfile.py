@@ -14,6 +14,7 @@ from fabric_fl.coordinator import TaskFileError, counted, create_task, read_task
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.memory import MemoryLedger
+from fabric_fl.notices import WarningError
 from fabric_fl.tasks.resolve import resolve
 from fabric_fl.tasks.taskfields import FIELDS, TaskField, with_defaults
 from fl_chaincode.canonical import encode
@@ -205,6 +206,20 @@ def test_examples_in_the_page_of_settings_are_accepted(task_file):
     assert (made.metrics, made.worst, made.stop.target) == (("auc", "recall.each"), 3, 950_000)
     assert (made.server.step, made.aggregation.rule, made.min_updates) == ("fedadam", "trimmed-mean", 3)
     assert not draft.notes
+
+
+def test_a_warning_that_is_an_error_stops_a_replacement_before_anything_changes(task_file, tmp_path, monkeypatch):
+    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
+    ledger.init_consortium()
+    ledger.register("Hospital 1")
+    replace_task(ledger, store, "Org1MSP", read_task_file(task_file()))
+    changed = read_task_file(task_file(**{'"0.10"': "0.01"}))
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-NOT-MASKED")
+
+    with pytest.raises(WarningError):
+        replace_task(ledger, store, "Org1MSP", changed)
+
+    assert [(task.id, ledger.status(task.id).state) for task in ledger.tasks()] == [("t1", "created")]
 
 
 @pytest.mark.parametrize("start", [(), ("start: joined",)])

@@ -19,7 +19,8 @@ _HEADLINE = """\
 Ten organisations train on Fashion-MNIST, on two cores, with version {}. Only fabric-fl verifies and scores the rounds;
 it uses devnet, or Fabric where a row says so."""
 _WORKERS = """\
-Ratios vary between series, by a sixth for time and a third for memory. fabric-fl was tuned on the Keras job.
+Between measurements, these ratios have varied by up to a sixth for time and a third for memory.
+We tuned fabric-fl on the Keras job.
 [Measured](docs/measurements/measured.md) has the method and the command."""
 _JOB = """\
 ## Whole jobs

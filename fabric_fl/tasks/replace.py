@@ -87,8 +87,9 @@ def replace_task(
     following = replace(draft, spec=guarded | {"id": name})
     if REVEALED_UPDATE not in waived(accept):
         require_no_exposed_update(ledger, following.spec)
+    # Both calls raise if the user has made a warning an error. `create_task` would do so only after the cancellation.
     raise_if_warning_is_error(following)
-    first_model_notices(ledger, following)  # A filter's error must come before the old task is cancelled.
+    first_model_notices(ledger, following)
     if running and not status.cancelled:
         ledger.cancel_task(old.id)
     has_notified = False

@@ -132,7 +132,9 @@ def test_a_backup_from_before_a_newcomer_follows_the_ledger_and_rejoins(sites: C
 def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(sites: Companies) -> None:
     org1, org2, org3 = (sites[name] for name in ("org1", "org2", "org3"))
     org3.shell("fabric-fl network down; cp -a .network copy")
-    commits(org1, "Another leads")  # Only a leader that stays in office remembers what the copy has forgotten.
+    # Wait until another orderer is the Raft leader. The outdated copy crashes only if the leader knows that it had
+    # more blocks, and a newly elected leader would not.
+    commits(org1, "Another leads")
     org3.shell("fabric-fl network up")
     org3.shell(f"fabric-fl participant register 'After the copy' {OWN}")
     org3.shell("fabric-fl network down; rm -r .network; mv copy .network")

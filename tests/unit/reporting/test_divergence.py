@@ -47,7 +47,8 @@ class Reversing:
         return getattr(self._trainer, name)
 
     def train(self, task, model, seed):
-        result = self._trainer.train(task, model, 2)  # Some orders of its records do too little harm.
+        # The seed is fixed, because with some seeds the loss rises too little for two validators to reject the model.
+        result = self._trainer.train(task, model, 2)
         return replace(result, delta=Tensors({name: -100 * array for name, array in result.delta.items()}))
 
 

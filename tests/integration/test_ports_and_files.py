@@ -6,6 +6,7 @@ tests/libraries/ports_flower_keras_torch_cases.py has the jobs with the other li
 import json
 import os
 import re
+import subprocess
 import sys
 import urllib.request
 from pathlib import Path
@@ -15,6 +16,7 @@ import pytest
 from anonymous_client import assert_gets_what_the_table_says
 from crossed_task import people, write_files
 from fabric_programs import needs_fabric
+from listening_sockets import listening
 from standing import ENTRY, assign, await_end, create
 from watched_jobs import MARK, own_file, records, table
 from watched_machine import COMMAND, NETWORK, watched_machine
@@ -79,6 +81,19 @@ def test_a_careless_programs_sockets_and_files_are_found(machine):
     assert sorted(problem.split()[1] for problem in machine.socket_problems(set())) == ["tcp", "udp", "unix"]
     found = {Path(path).name for path in machine.exposed_files()}
     assert found == {"compressed.npz", "deleted", "closed-late", "mask", "table", "pem"}
+
+
+def test_no_socket_is_listed_without_its_command_while_its_process_exits():
+    # Freeing the memory makes the exit long enough to be sampled.
+    program = "import os, socket; held = socket.create_server(('127.0.0.1', 0)), b'x' * 2**28; input('>'); os._exit(0)"
+    with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.read(1)
+        seen = listening([process.pid])
+        os.write(process.stdin.fileno(), b"\n")
+        while process.poll() is None:
+            seen += listening([process.pid])
+
+    assert {socket.command for socket in seen} == {" ".join(process.args)}
 
 
 def test_devnet_answers_only_members(machine):

@@ -55,6 +55,8 @@ def listening(pids: Iterable[int]) -> list[Socket]:
         process = Path(f"/proc/{pid}")
         with suppress(OSError):  # It has ended.
             command = (process / "cmdline").read_text().replace("\0", " ").strip()
+            if not command:  # During exit and exec, a process loses its command line before its sockets close.
+                continue
             namespace = (process / "ns/net").readlink()
             if namespace not in namespaces:
                 namespaces[namespace] = dict(_addresses(process / "net"))

@@ -16,6 +16,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.models import CommittedModels
 from fabric_fl.tabular.counts_task import counting_spec, describe_counts, totals_of
+from fabric_fl.tasks.create import raise_if_warning_is_error
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import Question, require_not_ended
 
@@ -29,6 +30,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
 
     Raises:
         LedgerRefused: The contract refuses the counting task.
+        WarningError: A filter makes a warning about the task an error. The counting task is then not created.
         FabricFLError: The counts are for another schema, or the model cannot be built from them.
     """
     if "data" not in draft.spec:
@@ -39,6 +41,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     schema = terms.schema
     task = Question(ledger, draft.spec["id"]).counts  # This also finds a task that an earlier version created.
     if task is None:
+        raise_if_warning_is_error(draft)
         version = kind_of(draft.spec["model"]["kind"]).counts
         described = describe_counts(schema, version)
         spec = counting_spec(draft.spec, described.to_spec(store.put(encode(described.initial))), schema, version)

@@ -19,7 +19,7 @@ from fabric_fl.tasks.cancel import end_task
 from fabric_fl.tasks.create import create_task, first_model_notices, raise_if_warning_is_error
 from fabric_fl.tasks.guard_choice import with_guard
 from fabric_fl.tasks.masking_check import require_no_exposed_update
-from fabric_fl.tasks.resolve import with_original_version
+from fabric_fl.tasks.resolve import with_msp_ids, with_original_version
 from fabric_fl.tasks.site_column_check import require_no_site_column
 from fabric_fl.tasks.taskfile import TaskDraft
 from fabric_fl.tasks.taskgroup import counted_task
@@ -68,6 +68,7 @@ def replace_task(
         The same errors as `create_task`. An ExposureError is raised before anything has changed.
     """
     old = newest_of(ledger, draft.spec["id"])
+    draft = with_msp_ids(ledger, draft, old)
     if SITE_COLUMN not in waived(accept):
         require_no_site_column(ledger, draft.spec)
     if old is None:
@@ -87,7 +88,7 @@ def replace_task(
     following = replace(draft, spec=guarded | {"id": name})
     if REVEALED_UPDATE not in waived(accept):
         require_no_exposed_update(ledger, following.spec)
-    # Both calls raise if the user has made a warning an error. `create_task` would do so only after the cancellation.
+    # `create_task` would apply the user's filters to these warnings only after the cancellation.
     raise_if_warning_is_error(following)
     first_model_notices(ledger, following)
     if running and not status.cancelled:
@@ -123,7 +124,6 @@ def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader
     """
     from fabric_fl.tabular.counts_creation import count_data
 
-    raise_if_warning_is_error(draft)
     old = newest_of(ledger, draft.spec["id"])
     if old is None or old.data is None or "data" not in draft.spec:
         return count_data(ledger, store, reader, draft)

@@ -3,6 +3,7 @@
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import replace
 
 import numpy as np
 import pandas as pd
@@ -13,9 +14,11 @@ from studytask import Study
 from fabric_fl.analyses.jobs.benefit import differences_of
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.trainer import TrainingTask
+from fabric_fl.notices import WarningError
 from fabric_fl.tabular.benefit.creation import ensure_benefit_task
 from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.paired_test import Differences
+from fabric_fl.tabular.benefit.task import prepare
 from fabric_fl.tasks.taskfile import TaskFileError
 from fabric_fl.tasks.taskgroup import Question
 
@@ -184,3 +187,21 @@ def test_holdout_of_fewer_than_ten_people_is_not_added_to_the_benefit(tmp_path, 
 
     assert set(learnt(few)) <= {"The benefit is not known, because no organisation has held out enough records."}
     assert "fewer than 10 held-out people, so it adds nothing to the benefit." in caplog.text
+
+
+def test_an_error_about_excluded_records_leaves_the_private_folder_unchanged(release, monkeypatch):
+    release.create()
+    release.run()
+    calls = []
+    monkeypatch.setattr("fabric_fl.tabular.benefit.job.prepare", lambda *given: calls.append(given) or prepare(*given))
+    learnt(release)
+    private, task, predictions, held = max(calls, key=lambda given: len(given[-1]))
+    all_but_one = np.arange(len(held)) > 0
+    again = (private, replace(task, id="again-worth"), predictions.take(all_but_one), held.take(all_but_one))
+    before = set(private.rglob("*"))
+
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-WITHHELD-METRICS")
+    with pytest.raises(WarningError, match="excluded"):
+        prepare(*again)
+
+    assert set(private.rglob("*")) == before

@@ -11,6 +11,7 @@ from fabric_fl import FabricFLError, weights_of
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.notices import WarningError
 from fabric_fl.reporting.series_names import newest_of
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.notices import APP_DIGEST
@@ -112,6 +113,18 @@ def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_pa
 
     assert (unguarded.guard, second.id) == (None, "filed-3")
     assert first.guard.first != second.guard.first == tuple(drafted(other).spec["guard"]["first"])
+
+
+def test_an_error_about_the_first_model_comes_before_the_replaced_task_is_cancelled(north, tmp_path, monkeypatch):
+    replace_task(north.ledger, north._member.store, north.msp_id, task_file(tmp_path, name="kept"))
+    with_means = replace(NETWORK, initial=ModelBlob(Tensors({"000:running_mean": np.float32([63.5])})))
+    draft = task_file(tmp_path, "masking: {groups: 1}", model=with_means, name="kept")
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-FIRST-MODEL")
+
+    with pytest.raises(WarningError, match="first model of kept-2"):
+        replace_task(north.ledger, north._member.store, north.msp_id, draft)
+
+    assert north.ledger.status("kept").state == "created"
 
 
 @pytest.mark.parametrize("guard", [None, True])

@@ -15,6 +15,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.notices import WarningError
+from fabric_fl.tasks.replace import count_for_replacement
 from fabric_fl.tasks.resolve import resolve
 from fabric_fl.tasks.taskfields import FIELDS, TaskField, with_defaults
 from fl_chaincode.canonical import encode
@@ -216,10 +217,25 @@ def test_a_warning_that_is_an_error_stops_a_replacement_before_anything_changes(
     changed = read_task_file(task_file(**{'"0.10"': "0.01"}))
     monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-NOT-MASKED")
 
-    with pytest.raises(WarningError):
-        replace_task(ledger, store, "Org1MSP", changed)
+    def replace_as_the_command_does(draft):
+        return replace_task(ledger, store, "Org1MSP", count_for_replacement(ledger, store, None, draft))
+
+    assert replace_as_the_command_does(read_task_file(task_file())).task.id == "t1"
+    with pytest.raises(WarningError, match="t1-2 is not masked"):
+        replace_as_the_command_does(changed)
 
     assert [(task.id, ledger.status(task.id).state) for task in ledger.tasks()] == [("t1", "created")]
+
+
+def test_replace_task_accepts_registered_names(task_file, tmp_path):
+    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
+    ledger.init_consortium()
+    ledger.register("Hospital 1")
+    files = (task_file(**{"Org1MSP": "Hospital 1", "0.10": rate}) for rate in ("0.1", "0.1", "0.2", "0.2"))
+
+    tasks = [replace_task(ledger, store, "Org1MSP", read_task_file(file)).task for file in files]
+
+    assert [task.id for task in tasks] == ["t1", "t1", "t1-2", "t1-2"]
 
 
 @pytest.mark.parametrize("start", [(), ("start: joined",)])

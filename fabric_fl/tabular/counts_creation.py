@@ -30,7 +30,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
 
     Raises:
         LedgerRefused: The contract refuses the counting task.
-        WarningError: A filter makes a warning about the task an error. The counting task is then not created.
+        WarningError: The user has made one of the task's warnings an error. No counting task is created.
         FabricFLError: The counts are for another schema, or the model cannot be built from them.
     """
     if "data" not in draft.spec:

@@ -84,7 +84,7 @@ def test_a_careless_programs_sockets_and_files_are_found(machine):
 
 
 def test_no_socket_is_listed_without_its_command_while_its_process_exits():
-    # Freeing the memory makes the exit long enough to be sampled.
+    # The program holds 256 MiB. Freeing them slows its exit, so that the loop below can observe it.
     program = "import os, socket; held = socket.create_server(('127.0.0.1', 0)), b'x' * 2**28; input('>'); os._exit(0)"
     with subprocess.Popen([sys.executable, "-c", program], stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
         process.stdout.read(1)

@@ -128,7 +128,7 @@ def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions |
                         f"Your organisation has fewer than {least} held-out people, so it adds nothing to the benefit."
                     )
                 else:
-                    _raise_if_error(notice)
+                    _raise_if_error(notice)  # `begin` records these people as used, which restricts later analyses.
                     guard.begin(name, benefit_task.id, hashes.take(choice.taken), least, compare=False)
                     sums = taken.differences()
         except DataError as error:

@@ -65,6 +65,15 @@ def task_file(tmp_path):
     return written
 
 
+@pytest.fixture
+def hospital(tmp_path):
+    """Return the ledger and the store of a consortium's only member."""
+    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
+    ledger.init_consortium()
+    ledger.register("Hospital 1")
+    return ledger, store
+
+
 def stop_of(path):
     draft = read_task_file(path)
     return specification("task", encode(draft.spec).decode()).stop, draft.notes
@@ -209,10 +218,8 @@ def test_examples_in_the_page_of_settings_are_accepted(task_file):
     assert not draft.notes
 
 
-def test_a_warning_that_is_an_error_stops_a_replacement_before_anything_changes(task_file, tmp_path, monkeypatch):
-    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
-    ledger.init_consortium()
-    ledger.register("Hospital 1")
+def test_a_warning_that_is_an_error_stops_a_replacement_before_anything_changes(task_file, hospital, monkeypatch):
+    ledger, store = hospital
     replace_task(ledger, store, "Org1MSP", read_task_file(task_file()))
     changed = read_task_file(task_file(**{'"0.10"': "0.01"}))
     monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-NOT-MASKED")
@@ -227,10 +234,8 @@ def test_a_warning_that_is_an_error_stops_a_replacement_before_anything_changes(
     assert [(task.id, ledger.status(task.id).state) for task in ledger.tasks()] == [("t1", "created")]
 
 
-def test_replace_task_accepts_registered_names(task_file, tmp_path):
-    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
-    ledger.init_consortium()
-    ledger.register("Hospital 1")
+def test_replace_task_accepts_registered_names(task_file, hospital):
+    ledger, store = hospital
     files = (task_file(**{"Org1MSP": "Hospital 1", "0.10": rate}) for rate in ("0.1", "0.1", "0.2", "0.2"))
 
     tasks = [replace_task(ledger, store, "Org1MSP", read_task_file(file)).task for file in files]
@@ -239,10 +244,8 @@ def test_replace_task_accepts_registered_names(task_file, tmp_path):
 
 
 @pytest.mark.parametrize("start", [(), ("start: joined",)])
-def test_replace_task_creates_a_successor_only_for_a_changed_file_or_a_cancelled_task(task_file, tmp_path, start):
-    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
-    ledger.init_consortium()
-    ledger.register("Hospital 1")
+def test_replace_task_creates_a_successor_only_for_a_changed_file_or_a_cancelled_task(task_file, hospital, start):
+    ledger, store = hospital
 
     def replaced(**changes):
         made = replace_task(ledger, store, "Org1MSP", read_task_file(task_file(*start, **changes)))
@@ -261,10 +264,8 @@ def test_replace_task_creates_a_successor_only_for_a_changed_file_or_a_cancelled
     assert replaced(**lower) == ("t1-3", "0.01", "t1-2")  # what was cancelled and is wanted still begins anew
 
 
-def test_replacement_task_is_funded_from_the_cancelled_tasks_budget(task_file, tmp_path):
-    ledger, store = MemoryLedger(["Org1MSP"]).client("Org1MSP"), BlobStore(tmp_path / "blobs")
-    ledger.init_consortium()
-    ledger.register("Hospital 1")
+def test_replacement_task_is_funded_from_the_cancelled_tasks_budget(task_file, hospital):
+    ledger, store = hospital
     ledger.issue("grant", "Org1MSP", 900)
     paid = {"budget: 0": "budget: 900"}
     create_task(ledger, store, "Org1MSP", read_task_file(task_file(**paid)))

@@ -26,7 +26,7 @@ from fabric_fl import audit
 from fabric_fl.learning import describe_mlp
 from fabric_fl.testing import Network
 
-KERAS_TASKS = {"keras-plain": {}, "keras-masked": {"masking": {"groups": 1}}}
+KERAS_TASKS = ("keras-plain", "keras-masked", "keras-normalised", "keras-compiled", "keras-own-fit")
 COMMON = {
     **PAID,
     "rounds": ROUNDS,
@@ -36,15 +36,40 @@ COMMON = {
 }
 
 
-def create_keras(home: Path, task: str) -> dict:
-    """Create a task, or find it as a creator's program does after a restart; return its record."""
+def keras_model(*, is_normalised: bool = False) -> Any:
     import tensorflow as tf
 
-    dense = tf.keras.layers.Dense
-    model = tf.keras.Sequential([dense(3, "tanh", input_shape=(2,), name="base"), dense(1, name="head")], name="line")
-    model.set_weights([steps(*weight.shape) for weight in model.weights])
+    layers = tf.keras.layers
+    base = layers.Dense(3, "tanh", input_shape=(2,), name="base")
+    between = [layers.BatchNormalization(momentum=0.9, name="norm")] if is_normalised else []
+    head = layers.Dense(1, name="head")
+    model = tf.keras.Sequential([base, *between, head], name="line")
+    for layer in (base, head):
+        layer.set_weights([steps(*weight.shape) for weight in layer.weights])
+    return model
+
+
+def compiled_model() -> Any:
+    import tensorflow as tf
+
+    model = keras_model()
+    model.compile(tf.keras.optimizers.SGD(0.03, momentum=0.5), "mse", metrics=["mae"])
+    return model
+
+
+def create_keras(home: Path, task: str) -> dict:
+    """Create a task, or find it as a creator's program does after a restart; return its record."""
+    if task == "keras-compiled":  # The task takes its loss and its optimizer from the model.
+        model = compiled_model()
+        fields = {"training": {"epochs": 2, "batch_size": 5}}
+    elif task == "keras-own-fit":  # With a single batch, the result does not depend on how Keras shuffles.
+        model = fl.weights_of(compiled_model())
+        fields = {"training": {"epochs": 2, "batch_size": 2 * max(SIZES)}}
+    else:
+        model = keras_model(is_normalised=task == "keras-normalised")
+        fields = {"loss": "mean_squared_error"} | ({"masking": {"groups": 1}} if task == "keras-masked" else {})
     with fl.connect(home / "org1") as me:
-        return me.create_task(task, model, loss="mean_squared_error", **COMMON, **KERAS_TASKS[task]).to_json()
+        return me.create_task(task, model, **COMMON | fields).to_json()
 
 
 def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
@@ -55,8 +80,9 @@ def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
             raise Stopped
 
     def take_part(site: int) -> Any:
+        own = {"model": compiled_model} if task == "keras-own-fit" else {}
         with fl.Participant.connect(home / f"org{site + 1}", on_step=on_step) as me, suppress(Stopped):
-            return me.train(task, records(site, 2 * SIZES[site]), holdout=records(site, 12, 100))
+            return me.train(task, records(site, 2 * SIZES[site]), holdout=records(site, 12, 100), **own)
         return None
 
     with patient_validators(), ThreadPoolExecutor(len(NAMES)) as pool:

@@ -17,6 +17,13 @@ from fabric_fl import audit
 from fabric_fl.cli import main
 
 VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/built-in.json"))
+STORED = {version: json.loads((version / "built-in.json").read_text()) for version in VERSIONS}
+HALF_DONE = [
+    pytest.param(version, task, id=f"{version.name}-{task}")
+    for version in VERSIONS
+    for task in KERAS_TASKS
+    if task in STORED[version]
+]
 MEMBERS = ["Org1MSP", "Org2MSP", "Org3MSP"]
 
 
@@ -27,7 +34,7 @@ def version(request):
 
 @pytest.fixture(scope="module")
 def stored(version):
-    return json.loads((version / "built-in.json").read_text())
+    return STORED[version]
 
 
 @pytest.fixture(scope="module")
@@ -77,7 +84,7 @@ def test_a_freed_task_keeps_its_payments_and_its_last_model(home, stored):
 
 @pytest.mark.tff
 @pytest.mark.filterwarnings("ignore")  # TensorFlow's own, while it is imported
-@pytest.mark.parametrize("task", KERAS_TASKS)
+@pytest.mark.parametrize(("version", "task"), HALF_DONE, indirect=["version"])
 def test_a_half_done_keras_task_ends_with_nearly_the_same_model_and_its_audit_holds(home, stored, task, tmp_path):
     released = stored[task]["outcome"]["digests"]
     assert outcome(home, task)["digests"] == released[:STOPPED_IN]

@@ -15,6 +15,7 @@ from unittest.mock import patch
 
 import numpy as np
 import pytest
+from network_in_memory import temporary_network
 
 import fabric_fl as fl
 from fabric_fl.aggregation import WorkerError
@@ -60,7 +61,7 @@ def network():
 
 @pytest.fixture(scope="module")
 def reference():
-    with fl.local_network(NAMES) as started:
+    with temporary_network(NAMES) as started:
         yield started
 
 

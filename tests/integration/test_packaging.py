@@ -220,6 +220,7 @@ def runs_a_job_and_serves_its_page(programs: Path, cwd: Path) -> bool:
     return "2 of 2 models finished" in run(programs / "python", Path(__file__).with_name("installed_job.py"), cwd=cwd)
 
 
+@pytest.mark.release
 def test_the_lowest_declared_versions_work(wheels, tmp_path, monkeypatch):
     """`ca` and `tff` have fixed versions, and `make test-oldest-flower test-oldest-torch` has Flower and PyTorch."""
     programs, extras = tmp_path / "venv" / "bin", ("examples", "hsm", "notebook", "polars", "s3", "web")
@@ -248,6 +249,7 @@ def test_the_lowest_declared_versions_work(wheels, tmp_path, monkeypatch):
         server.empty()
 
 
+@pytest.mark.release
 def test_the_web_interface_works_beside_flower(wheels, tmp_path):
     """Flower needs older versions of the web interface's libraries than an installer chooses without it."""
     programs = tmp_path / "venv" / "bin"
@@ -314,6 +316,7 @@ def shell(programs: Path, commands: str, cwd: Path) -> str:
 
 
 @pytest.mark.parametrize("pip", ["of Python", "newest"])
+@pytest.mark.release
 def test_each_installation_command_of_the_docs_works(pip, wheels, tmp_path):
     """Pip builds and installs the project. What that needs comes from uv's cache, which is faster."""
     programs = tmp_path / "venv" / "bin"
@@ -366,6 +369,7 @@ def test_the_readmes_job_runs_where_pip_installed_only_the_sdk(base, tmp_path):
 
 @pytest.mark.soak
 @pytest.mark.skipif(not HAS_TFF_PLATFORM, reason="TensorFlow Federated needs Python 3.11 on Linux x86-64")
+@pytest.mark.release
 def test_the_readmes_programs_run_after_the_command_that_the_error_gives(full, tmp_path, record_property):
     """Without soaking, only the first program runs here, and the job runs without TensorFlow."""
     record_property("count", 1)
@@ -382,6 +386,7 @@ def test_the_readmes_programs_run_after_the_command_that_the_error_gives(full, t
 
 @pytest.mark.soak
 @pytest.mark.skipif(not HAS_TFF_PLATFORM, reason="TensorFlow Federated needs Python 3.11 on Linux x86-64")
+@pytest.mark.release
 def test_the_commands_that_the_errors_give_install_what_the_lock_file_has(full, tmp_path, record_property):
     record_property("count", 1)
     program = (

@@ -2,10 +2,10 @@
 
 import numpy as np
 import pytest
+from network_in_memory import temporary_network
 from tff_program import isolated_executor
 from tff_tasks import FEATURES, data, keras_model
 
-import fabric_fl as fl
 from fabric_fl.learning import ModelError
 from fabric_fl.learning.tff.runtime import libraries
 from fabric_fl.tasks.arguments import draft_of
@@ -138,7 +138,7 @@ def test_a_task_gives_the_weights_of_tffs_own_federated_averaging(tf, tff):
         "client_optimizer": tff.learning.optimizers.build_sgdm(0.1, 0.5),
         "server_optimizer": tff.learning.optimizers.build_sgdm(1.0, 0.3),
     }
-    with fl.local_network(list(sizes)) as network:
+    with temporary_network(list(sizes)) as network:
         fields = {"rounds": 3, "aggregation": {"rule": "none"}, "training": {"epochs": 2, "batch_size": 32}}
         network["North"].create_task("parity", model_fn, **optimizers, **fields)
         result = network.train("parity", datasets)

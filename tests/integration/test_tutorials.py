@@ -26,7 +26,7 @@ WITH_PYTORCH = ROOT / ".venv-libraries" / "bin" / "python"
 def follow_keras_tutorial(folder, engine):
     """Return what its steps print. The folder stands for the clone, and make must not install anything."""
     page = Page.read("tutorial-keras.md").replacing(
-        {"make network": "make --old-file=.venv/.synced network", "ENGINE=fabric": f"ENGINE={engine}"}
+        {"make network": "make --old-file=.venv/.synced-runtime network", "ENGINE=fabric": f"ENGINE={engine}"}
     )
     steps = [step for step in page.steps if engine == "fabric" or "`peer`" not in step.heading]
     page.save_files(folder)

@@ -68,7 +68,9 @@ def register_devices(folder, name):
         register.record("round", "heart", 27, {f"{name}-{number}": 900 + 40 * number for number in range(4, 29)})
 
 
-@pytest.fixture(scope="module", params=SCENES)
+@pytest.fixture(
+    scope="module", params=[pytest.param(name, marks=() if name == "long-" else pytest.mark.release) for name in SCENES]
+)
 def scene(request, tmp_path_factory):
     """Pages over each ledger, and how their pictures' names begin."""
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)

@@ -7,6 +7,7 @@ import weakref
 import numpy as np
 import pytest
 import torch
+from network_in_memory import temporary_network
 from own_tasks import OwnTask
 from soaking import times
 from torch import nn
@@ -301,7 +302,7 @@ class Scenario:
 @pytest.mark.soak
 def test_a_random_fit_gives_the_average_of_whole_modules_or_an_error_that_names_the_array():
     outcomes = []
-    with fl.local_network(list(SIZES)) as network:
+    with temporary_network(list(SIZES)) as network:
         for seed in range(times(40, 1000)):
             case, task = Scenario(seed), f"random-{seed}"
             described = fl.weights_of(case.module(), send=case.send, local=case.local)

@@ -1,11 +1,27 @@
-"""Settings that the libraries read when they are imported. Processes that the tests start inherit them."""
+"""Settings that the libraries read when they are imported, which child processes inherit, and shared fixtures."""
 
 import os
+
+import pytest
 
 os.environ |= {
     "FLWR_DISABLE_UPDATE_CHECK": "1",
     "FLWR_TELEMETRY_ENABLED": "0",
     "HF_HUB_DISABLE_TELEMETRY": "1",
+    "JAX_DISABLE_MOST_OPTIMIZATIONS": "1",  # Optimising these small models takes longer than training them.
     "KERAS_BACKEND": "jax",
     "OMP_NUM_THREADS": "1",  # Several organisations and several files of tests share the cores.
 }
+
+
+@pytest.fixture
+def flower_in_memory(monkeypatch):
+    """Let Flower Apps run on the in-memory ledger. A simulation with `directory` or `processes` still gets devnet."""
+    from network_in_memory import temporary_network
+
+    from fabric_fl import local_network
+
+    def network(names, tokens, **arguments):
+        return local_network(names, tokens=tokens, **arguments) if any(arguments.values()) else temporary_network(names)
+
+    monkeypatch.setattr("fabric_fl.flower.runner.local_network", network)

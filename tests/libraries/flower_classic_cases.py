@@ -34,6 +34,8 @@ class Own(FedAvg):
 
 class Mine("""
 
+pytestmark = pytest.mark.usefixtures("flower_in_memory")
+
 
 @pytest.fixture(autouse=True)
 def nothing_stays_changed(tmp_path, monkeypatch):

@@ -32,6 +32,8 @@ NO_SCALARS = [
     ('float(arrays["b"].numpy())', 'arrays["b"].numpy().item()'),
 ]
 
+pytestmark = pytest.mark.usefixtures("flower_in_memory")
+
 
 @pytest.fixture(autouse=True)
 def nothing_stays_changed(tmp_path, monkeypatch):

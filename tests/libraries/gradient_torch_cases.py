@@ -3,6 +3,7 @@
 import numpy as np
 import pytest
 import torch
+from network_in_memory import temporary_network
 from own_tasks import OwnTask
 from torch import nn
 from torch.nn.functional import cross_entropy, l1_loss, mse_loss
@@ -126,6 +127,6 @@ def test_a_job_with_a_gradient_evaluates_twice_in_a_round_and_pays_as_one_withou
         result = local.train(task, data, holdout=holdout, model=network, fit=fit, evaluate=evaluate)
         return [result.scores[name].payment for name in names]
 
-    with fl.local_network(names, tokens=18000) as local:
+    with temporary_network(names) as local:
         assert paid("gradient", 0) == pytest.approx(paid("differences", 0.1), rel=0.01)
     assert calls.count("gradient") <= 3 * (3 + 2 * 2) < calls.count("differences")

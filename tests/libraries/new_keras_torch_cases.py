@@ -32,7 +32,7 @@ def run(command, folder):
     return done.stdout
 
 
-@pytest.mark.parametrize("library", ["keras", "pytorch"])
+@pytest.mark.parametrize("library", [pytest.param("keras", marks=pytest.mark.release), "pytorch"])
 def test_the_simulation_learns_and_pays(tmp_path, library):
     printed = run(new_project(tmp_path, library)[0], tmp_path)
 
@@ -41,7 +41,10 @@ def test_the_simulation_learns_and_pays(tmp_path, library):
 
 
 @pytest.mark.soak  # Keras has the same job as PyTorch, and takes a minute.
-@pytest.mark.parametrize("library", ["flower", "pytorch", *(["keras"] if os.environ.get("SOAK") else [])])
+@pytest.mark.parametrize(
+    "library",
+    ["flower", pytest.param("pytorch", marks=pytest.mark.release), *(["keras"] if os.environ.get("SOAK") else [])],
+)
 def test_a_service_and_two_jobs_of_which_the_creator_starts_last_end_with_a_verified_model(tmp_path, library):
     _, registering, jobs, assignments, service = new_project(tmp_path, library)
     north, _, east, _, *afterwards = jobs.splitlines()

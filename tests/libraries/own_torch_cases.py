@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
-from network_in_memory import network_in_memory
+from network_in_memory import network_in_memory, temporary_network
 from own_tasks import EXAMPLES, OwnTask
 from torch import nn
 from torch.utils.data import DataLoader, SubsetRandomSampler, TensorDataset
@@ -149,7 +149,7 @@ def test_scaffold_takes_unequal_organisations_with_their_own_fit_to_the_pooled_o
     torch.manual_seed(0)
     line, training = nn.Linear(2, 1), {"algorithm": "scaffold", "epochs": 2}
 
-    with fl.local_network(list(data)) as local:
+    with temporary_network(list(data)) as local:
         local["North"].create_task("line", fl.weights_of(line), rounds=14, scoring={"rule": "none"}, training=training)
         model = local.train("line", data, model=line, fit=descent()).model
 
@@ -307,7 +307,7 @@ def test_the_built_in_loop_takes_several_inputs_and_labels_by_name():
 
 def test_unsupported_settings_are_rejected_with_own_code_as_the_remedy():
     usual = {"model": nn.Linear(4, 2), "loss": nn.CrossEntropyLoss(), "input": (4,)}
-    with fl.local_network(["North"]) as local:
+    with temporary_network(["North"]) as local:
         for changed in (
             {"model": nn.Bilinear(4, 4, 2)},
             {"loss": nn.NLLLoss()},

@@ -4,6 +4,7 @@ import peft
 import pytest
 import torch
 import transformers
+from network_in_memory import temporary_network
 from sequence_models import CODES, LENGTH, MODELS, codes_of, records
 from torch.nn import functional
 
@@ -77,7 +78,7 @@ CASES = {
 
 @pytest.fixture(scope="module")
 def network():
-    with fl.local_network(["North", "South"]) as local:
+    with temporary_network(["North", "South"]) as local:
         yield local
 
 

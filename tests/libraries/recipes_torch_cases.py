@@ -19,9 +19,14 @@ from torch.nn.functional import cross_entropy
 IMAGES, LABELS = load_digits(return_X_y=True)
 ROWS = {"North": range(300), "South": range(300, 800), "East": range(800, 1500)}
 ROUNDS = range(1, 5)
+LIBRARIES = {
+    "lightning": ("lightning", "torch._dynamo"),
+    "transformers": ("transformers.trainer", "transformers.models.vit.modeling_vit"),
+    "jax": ("flax.linen", "optax"),
+}
 RESTARTING = f"""
 python() {{
-    while command python {Path(__file__).with_name("watched_recipe.py")} "$@"; [ $? = 137 ]; do :; done
+    while forked {Path(__file__).with_name("watched_recipe.py")} "$@"; [ $? = 137 ]; do :; done
 }}
 """
 
@@ -104,7 +109,12 @@ def plain_fedavg(sites, folder):
 
 
 @pytest.mark.parametrize(
-    ("task", "site"), [("lightning", LightningSite), ("transformers", TransformersSite), ("jax", JaxSite)]
+    ("task", "site"),
+    [
+        ("lightning", LightningSite),
+        pytest.param("transformers", TransformersSite, marks=pytest.mark.release),
+        pytest.param("jax", JaxSite, marks=pytest.mark.release),
+    ],
 )
 def test_a_recipe_gives_plain_fedavg_although_a_job_is_killed_twice(tmp_path, monkeypatch, task, site):
     page = Page.read("recipes.md")
@@ -112,6 +122,7 @@ def test_a_recipe_gives_plain_fedavg_although_a_job_is_killed_twice(tmp_path, mo
     (jobs,) = (step for step in page.steps if f"job.py {task}" in step.text)
 
     with own_network(tmp_path), Shell(tmp_path) as shell:
+        shell.preload("sklearn.datasets", *LIBRARIES[task])
         shell.run(page.steps[0].text + RESTARTING)
         printed = shell.follow([jobs])[jobs.text]
 

@@ -20,6 +20,7 @@ def test_the_pytorch_tutorial_ends_with_three_jobs_and_a_verified_model(tmp_path
     page.save_files(tmp_path)
 
     with own_network(tmp_path), Shell(tmp_path) as shell:
+        shell.preload("pandas", "sklearn.datasets", "torch._dynamo")
         printed = shell.follow(page.steps, WHO_HAS_SIGNED)
 
     simulation = output_of("simulate.py", printed)

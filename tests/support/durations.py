@@ -3,11 +3,13 @@
 Processor time includes all processes that the tests started, and hardly depends on what else the machine does.
 Sampling it slows the tests down. The summary names the longest files, and build/test-durations.json gets all figures.
 Run as a program, for `make test-durations`, this copies them into tests/durations.json, which divides the tests.
+All its times are those of one machine, so that their sum can be limited; times from another machine are converted.
 """
 
 from __future__ import annotations
 
 import json
+import statistics
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Generator
@@ -22,6 +24,8 @@ TESTS = Path(__file__).parents[1]
 REPORT = TESTS.parent / "build" / "test-durations.json"
 KEPT = TESTS / "durations.json"
 _SHOWN = 10
+_COMPARED_FILES = 10
+_COMPARED_S = 1  # Shorter times are mostly the error of sampling.
 
 
 def _read(file: Path) -> dict[str, Any]:
@@ -85,12 +89,26 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(Durations())
 
 
+def converted(noted: dict[str, float], kept: dict[str, float]) -> dict[str, float]:
+    """Return the noted times as the machine of the kept times would give them, by the median ratio of common files."""
+    ratios = [kept[name] / seconds for name, seconds in noted.items() if min(seconds, kept.get(name, 0)) >= _COMPARED_S]
+    if kept and len(ratios) < _COMPARED_FILES:
+        sys.exit(
+            f"Too few files were timed to compare this machine with that of tests/{KEPT.name}. "
+            "Also run `make test-rest PART=1 TEST_OPTIONS=--note-durations`."
+        )
+    factor = statistics.median(ratios) if kept else 1
+    return {name: round(factor * seconds, 1) for name, seconds in noted.items()}
+
+
 def main() -> None:
     """Copy the noted processor times into tests/durations.json, and drop the files that no longer exist."""
-    noted = {name.removeprefix("tests/"): round(times["processor_s"], 1) for name, times in _read(REPORT).items()}
+    noted = {name.removeprefix("tests/"): times["processor_s"] for name, times in _read(REPORT).items()}
     if not noted:
         sys.exit("No test has been timed in this checkout. Run some with TEST_OPTIONS=--note-durations first.")
-    _write(KEPT, {name: seconds for name, seconds in (_read(KEPT) | noted).items() if (TESTS / name).exists()})
+    kept = _read(KEPT)
+    kept |= converted(noted, kept)
+    _write(KEPT, {name: seconds for name, seconds in kept.items() if (TESTS / name).exists()})
     print(f"tests/{KEPT.name} has the new times of {len(noted)} files.")
 
 

@@ -187,6 +187,13 @@ class Shell:
         self.start(commands)
         return self.finish()
 
+    def preload(self, *libraries: str) -> None:
+        """Import libraries once, and let each later `python FILE` run in a fork. So does the command `forked FILE`."""
+        helper = shlex.quote(str(Path(__file__).with_name("forked_python.py")))
+        address = shlex.quote(str(Path(self._scratch.name, "socket")))
+        self.run(f"python {helper} serve {address} {shlex.join(libraries)}")
+        self.run(f'forked() {{ command python -S {helper} run {address} "$@"; }}; python() {{ forked "$@"; }}')
+
     def require_shown(self, step: Block, by_chance: str = "") -> None:
         """Wait until the last commands have printed a step's output. They may go on afterwards."""
         self._await(lambda: self._has_ended() or not self._printed().lacks(step.shown, by_chance))

@@ -12,6 +12,7 @@ from parts import COUNTS
 
 ROOT = Path(__file__).parents[2]
 OUTSIDE_CI = {name: value for name, value in os.environ.items() if name != "CI"}
+FIRST_PART = "docs lint-libraries -k -j2"
 TEST = """
 import os, pathlib, pytest
 def test_first(): pass
@@ -36,6 +37,10 @@ command -v python3.11 >build/python
 [ "$*" != "$INTERRUPT" ] || kill -INT 0
 case "|$FAIL|" in *"|$*|"*) echo "FAILED a test of $*"; echo "further output"; exit 2;; esac
 """
+CHECKS = {
+    "test-libraries": ("mypy", "--part=libraries"),
+    "test-release": ("flower_run_cases", "opacus_cases", "test_variant.py", "variant_cases.py", "--part=core"),
+}
 MICROMAMBA = """#!/bin/sh
 [ "$FAIL" != micromamba ] || exit 1
 while [ "$1" != --prefix ]; do shift; done
@@ -117,14 +122,14 @@ def test_what_has_passed_after_an_edit_does_not_count_once_the_edit_is_undone(ch
     (checkout / "notes.txt").write_text("")
     assert run_pytest(checkout) == (0, "abc")
 
-    _, everything = run_ci(checkout, EDIT="test", FAIL="docs")
+    _, everything = run_ci(checkout, EDIT="test", FAIL=FIRST_PART)
     (checkout / "notes.txt").write_text("")
     assert run_ci(checkout)[1] == everything
 
 
 @pytest.mark.parametrize("variables", [{"TEST_OPTIONS": "-k codec"}, {"FABRIC_BIN": "elsewhere"}], ids=str)
 def test_ci_starts_afresh_if_a_variable_chooses_other_tests(checkout, variables):
-    _, everything = run_ci(checkout, FAIL="docs", **variables)
+    _, everything = run_ci(checkout, FAIL=FIRST_PART, **variables)
 
     assert run_ci(checkout)[1] == everything
 
@@ -156,7 +161,7 @@ def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout
     done, ran = run_ci(checkout, FAIL="test|test-rest", CI="true")
 
     assert done.returncode == 1
-    assert {*ran} == {"docs", "test", *slow, "test-core PYTHON=python3.13 VENV=.venv313"}
+    assert {*ran} == {FIRST_PART, "test", *slow, "test-core PART=quick PYTHON=python3.13 VENV=.venv313"}
     assert done.stdout.splitlines()[-4:] == [
         "make test has failed; its output is in build/ci/test.log",
         "  FAILED a test of test",
@@ -165,21 +170,27 @@ def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout
     ]
 
 
-@pytest.mark.parametrize("failing", ["nothing", "mypy", "flower_run_cases", "opacus_cases", "--part=libraries"])
-def test_the_libraries_target_runs_every_check_and_fails_if_one_does(checkout, failing):
+@pytest.mark.parametrize(
+    ("target", "failing"), [(target, failing) for target, checks in CHECKS.items() for failing in ("nothing", *checks)]
+)
+def test_a_target_runs_every_check_and_fails_if_one_does(checkout, target, failing):
     program = checkout / ".venv-libraries/bin/mypy"
     program.parent.mkdir(parents=True)
     program.write_text('#!/bin/sh\necho "$*" >>build/ran\ncase "$*" in *"$FAIL"*) exit 1;; esac\n')
     program.chmod(0o755)
     shutil.copy(program, program.with_name("python"))
+    for environment in (".venv", ".venv313"):
+        (checkout / environment).symlink_to(".venv-libraries")
     shutil.copy(ROOT / "Makefile", checkout)
     (checkout / "tests/libraries").mkdir(parents=True)
     for name in ("tests/libraries/pyproject.toml", "tests/libraries/uv.lock", ".venv-libraries/.synced"):
         (checkout / name).touch()
+    for name in ("tests/test_variant.py", "tests/libraries/variant_cases.py"):
+        (checkout / name).write_text("@pytest.mark.release")
 
-    done, ran = run(checkout, ["make", "test-libraries", "STAMP=", "INSTALL_OLDEST=:", "PART="], FAIL=failing)
+    done, ran = run(checkout, ["make", target, "STAMP=", "INSTALL_OLDEST=:", "PART="], FAIL=failing)
 
-    assert (len(ran), done.returncode) == (4, 0 if failing == "nothing" else 2), done.stderr
+    assert (len(ran), done.returncode) == (len(CHECKS[target]), 0 if failing == "nothing" else 2), done.stderr
 
 
 def test_programs_are_installed_only_in_ci(checkout):
@@ -232,12 +243,12 @@ def test_outside_ci_the_run_continues_until_every_part_has_passed(checkout):
     done, everything = run_ci(checkout)
     assert done.returncode == 0
 
-    done, ran = run_ci(checkout, FAIL="docs", INTERRUPT=everything[3])
+    done, ran = run_ci(checkout, FAIL=FIRST_PART, INTERRUPT=everything[3])
     assert (done.returncode, ran) == (130, everything[:4])
     assert run_ci(checkout, CI="true")[1] == everything
     done, ran = run_ci(checkout)
-    assert (done.returncode, ran) == (0, ["docs", *everything[3:]])
-    assert run_ci(checkout, FAIL="docs")[1] == everything
+    assert (done.returncode, ran) == (0, [FIRST_PART, *everything[3:]])
+    assert run_ci(checkout, FAIL=FIRST_PART)[1] == everything
 
     (checkout / "notes.txt").write_text("edited")
     assert run_ci(checkout)[1] == everything

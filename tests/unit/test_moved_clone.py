@@ -20,6 +20,7 @@ def clone(tmp_path):
         shutil.copy(ROOT / name, clone / name)
     (clone / ".venv/bin/fabric-fl").write_text(f"#!{clone}/.venv/bin/python\n")
     (clone / ".venv/bin/fabric-fl").chmod(0o755)
+    (clone / ".venv/.synced-runtime").touch()
     (clone / ".venv/.synced").touch()
     return clone
 

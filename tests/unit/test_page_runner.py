@@ -59,3 +59,21 @@ def test_a_shell_keeps_its_variables_and_notices_what_goes_wrong(tmp_path, chang
         shell.follow(PAGE.steps)
         with pytest.raises(AssertionError, match=complaint):
             shell.follow(PAGE.replacing(changes).steps)
+
+
+def test_preloaded_programs_share_one_import_but_have_their_own_arguments_draws_and_statuses(tmp_path):
+    (tmp_path / "library.py").write_text("print('imported', file=open('imports', 'a'), flush=True)")
+    (tmp_path / "job.py").write_text(
+        "import os, sys, library, numpy\n"
+        "print(os.environ['WORD'], input(), numpy.random.random(), flush=True)\n"
+        "os.kill(os.getpid(), 9) if sys.argv[1] == 'killed' else sys.exit(3)"
+    )
+    with Shell(tmp_path) as shell:
+        shell.run("export PYTHONPATH=.")
+        shell.preload("library", "numpy.random")
+        first = shell.run("WORD=one python job.py killed || echo $?; wait").out.split()
+        second = shell.run("WORD=two python job.py fails || echo $?").out.split()
+
+    assert first.pop(2) != second.pop(2)
+    assert (first, second) == (["one", "y", "137"], ["two", "y", "3"])
+    assert (tmp_path / "imports").read_text() == "imported\n"

@@ -8,9 +8,10 @@ from types import SimpleNamespace
 
 import parts
 import pytest
+from durations import converted
 from process_time import Family
 
-REMEDY = "Run the new files with `--note-durations`, and then `make test-durations`."
+REMEDY = "Run the parts of the new files with TEST_OPTIONS=--note-durations, and then `make test-durations`."
 
 
 def test_the_quick_tests_name_only_files_that_exist():
@@ -57,6 +58,22 @@ def test_no_part_takes_longer_than_its_limit():
         load[part] += parts.seconds(file)
 
     assert max(load.values()) <= parts.LIMIT_S, "Add a part in tests/support/parts.py and in the Makefile's help."
+
+
+def test_all_files_together_take_no_longer_than_the_limit():
+    total = sum(map(parts.seconds, parts.files()))
+
+    assert total <= parts.TOTAL_LIMIT_S, 'Save as much time as you add: see "Keep CI short" in CONTRIBUTING.md.'
+
+
+def test_times_of_a_faster_machine_are_converted_and_a_file_that_has_grown_still_counts():
+    kept = dict.fromkeys("abcdefghij", 6.0)
+    noted = dict.fromkeys(kept, 3.0) | {"a": 30.0, "new": 5.0}
+
+    assert converted(noted, kept) == kept | {"a": 60.0, "new": 10.0}
+    assert converted(noted, {}) == noted
+    with pytest.raises(SystemExit, match="Too few files"):
+        converted({"a": 30.0, "new": 5.0}, kept)
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="detached processes are timed only on Linux")

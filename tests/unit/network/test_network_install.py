@@ -118,7 +118,7 @@ def test_make_installs_only_if_fabric_is_asked_for(tmp_path, engine, runtime, in
     (tmp_path / "bin").mkdir()
     (tmp_path / "bin" / "fabric-fl").write_text('#!/bin/sh\necho "$@"\n')
     (tmp_path / "bin" / "fabric-fl").chmod(0o755)
-    make = ["make", "--silent", "network-up", f"VENV={tmp_path}", "STAMP=", f"ENGINE={engine}"]
+    make = ["make", "--silent", "network-up", f"VENV={tmp_path}", "RUNTIME_STAMP=", f"ENGINE={engine}"]
     make.append(f"FABRIC_RUNTIME={runtime}")
 
     done = subprocess.run(make, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=True)

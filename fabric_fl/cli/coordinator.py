@@ -161,6 +161,7 @@ def serve(
                 click.echo(f"Leave this running. To log in, run in another terminal:\n  {command}", err=True)
             serve_app(create_app(service, people, listening.rules, organisation, workspace, participating), listening)
         finally:
+            organisation.close()
             participating.supervisor.close()
             service.close()
     exit_before_threads()

@@ -176,6 +176,7 @@ class ServedPages:
         self._server.should_exit = True
         self._thread.join(60)
         self.service.close()
+        self.acting.close()
 
     def follow(self) -> None:
         """Copy what the ledger has got since."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 import threading
-import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -67,6 +66,11 @@ class ConnectedOrganisation:
         self._chaincode = chaincode
         self.signs = signs
         self._failures: dict[str, str] = {}
+        self._closed = threading.Event()
+
+    def close(self) -> None:
+        """Stop waiting for initial counts. The session stays open."""
+        self._closed.set()
 
     @property
     def connected(self) -> Session:
@@ -131,8 +135,7 @@ class ConnectedOrganisation:
     def _create_when_counted(self, draft: TaskDraft) -> None:
         """Poll until all initial counts are in, then create the task. Retry on outages, and record other errors."""
         name, outage = draft.spec["id"], StoreOutage(_PATIENCE_S, Channel.to_log(logger))
-        while True:
-            time.sleep(_POLL_S)
+        while not self._closed.wait(_POLL_S):
             try:
                 if outage.call_with_retry(lambda: self._create_if_counted(draft), None):
                     return

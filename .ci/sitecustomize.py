@@ -8,6 +8,9 @@ import gc
 import sys
 
 gc.set_threshold(50_000, 20, 20)
-# Skip the collection at exit, but not on Python 3.13: PyTorch's tests run there, and Triton would report leaks.
-if sys.version_info[:2] == (3, 11):
-    atexit.register(gc.freeze)
+
+
+@atexit.register
+def _skip_last_collection() -> None:
+    if "triton" not in sys.modules:  # PyTorch imports Triton, which would report leaks.
+        gc.freeze()

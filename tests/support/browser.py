@@ -11,7 +11,8 @@ from typing import Any
 
 import pytest
 
-CHROMIUM = shutil.which("chromium")
+# The headless shell shows the same pages without a window around them, and takes a quarter less time.
+CHROMIUM = shutil.which("chromium-headless-shell") or shutil.which("chromium")
 needs_chromium = pytest.mark.skipif(CHROMIUM is None, reason="chromium is not on PATH: the pages were not looked at")
 # Even without a screen, Chromium draws its own toolbar and address bar, and makes a new frame for each document. That
 # takes half of its processor time.

@@ -232,10 +232,10 @@ def test_ci_installs_only_the_missing_programs_and_names_them_if_it_cannot(tmp_p
 
     failed = install_after_adding("npm")
     assert failed.returncode == 1
-    assert "The tests need chromium nodejs softhsm2," in failed.stderr
+    assert "The tests need chromium-headless-shell nodejs softhsm2," in failed.stderr
     done = install_after_adding("apt-get")
-    assert (done.returncode, done.stdout.split()[-3:]) == (0, ["chromium", "nodejs", "softhsm2"])
-    done = install_after_adding("chromium", "node", "softhsm2-util")
+    assert (done.returncode, done.stdout.split()[-3:]) == (0, ["chromium-headless-shell", "nodejs", "softhsm2"])
+    done = install_after_adding("chromium-headless-shell", "node", "softhsm2-util")
     assert (done.returncode, done.stdout) == (0, "")
 
 

@@ -1,4 +1,4 @@
-"""`python -m demo.bytecode`: compile the libraries of the demo and the README's jobs, by importing them once.
+"""`python -m demo.bytecode`: compile the main libraries of the demo and the README's jobs, by importing them once.
 
 A job may be unable to store bytecode, as with PYTHONDONTWRITEBYTECODE, and would then compile TensorFlow at each start.
 An installer can only compile all files, of which a job imports a small part.
@@ -14,14 +14,14 @@ sys.dont_write_bytecode = False
 import {}
 os._exit(0)
 """
-_IMPORTS = (
+IMPORTS = (
     "tensorflow_federated, keras",
-    "fabric_fl.sdk.local, fabric_fl.cli, sklearn.datasets, sklearn.linear_model",
+    "fabric_fl.sdk.local, sklearn.datasets, sklearn.linear_model",
 )
 
 if __name__ == "__main__":
     # A failed import is no error here: TensorFlow does not run everywhere, and a job that needs it says so.
-    commands = ([sys.executable, "-c", _PROGRAM.format(modules)] for modules in _IMPORTS)
+    commands = ([sys.executable, "-c", _PROGRAM.format(modules)] for modules in IMPORTS)
     processes = [subprocess.Popen(command, stderr=subprocess.DEVNULL) for command in commands]
     for process in processes:
         process.wait()

@@ -11,10 +11,13 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from importlib.util import find_spec
 from pathlib import Path
 
 import pytest
 from soaking import SOAKING
+
+from demo.bytecode import IMPORTS
 
 ROOT = Path(__file__).parent.parent.parent
 
@@ -185,3 +188,9 @@ def test_ctrl_c_during_an_import_takes_effect_after_it(tmp_path: Path) -> None:
     printed = subprocess.check_output([sys.executable, "-c", IMPORTING], env=environment, text=True, timeout=120)
 
     assert printed.splitlines() == ["imported", "interrupted once"]
+
+
+@pytest.mark.tff
+def test_the_libraries_that_make_compiles_exist() -> None:
+    """`make` ignores a failed import, so a renamed module would no longer be compiled."""
+    assert [name for names in IMPORTS for name in names.split(", ") if not find_spec(name)] == []

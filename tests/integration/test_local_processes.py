@@ -18,7 +18,7 @@ import pytest
 from network_in_memory import temporary_network
 
 import fabric_fl as fl
-from fabric_fl.aggregation import WorkerError
+from fabric_fl.aggregation import AggregationWorker, WorkerError
 from fabric_fl.learning import TrainerError, describe_mlp
 from fabric_fl.learning.own_code.examples import count_without_reading
 from fabric_fl.learning.trainer import training_seed
@@ -359,3 +359,21 @@ def test_the_only_trainer_gets_the_same_model_in_a_comparison(network):
     compared = network["East"].compare("compared", 2)
 
     assert (compared.own, compared.intervals) == (compared.common, {"loss": (0, 0)})
+
+
+def test_closing_a_connection_or_a_network_ends_its_aggregation_process(monkeypatch):
+    """The other tests reuse these processes."""
+    workers = []
+
+    def started_worker():
+        workers.append(worker := AggregationWorker())
+        worker.start()
+        return worker
+
+    monkeypatch.setattr("fabric_fl.participant.AggregationWorker", started_worker)
+    monkeypatch.setattr("fabric_fl.sdk.local.AggregationWorker", started_worker)
+    with fl.local_network(["North"]) as own, fl.connect(own["North"].profile):
+        processes = [Path(f"/proc/{worker.pid}") for worker in workers]
+        assert [process.exists() for process in processes] == [True, True]
+
+    assert not any(process.exists() for process in processes)

@@ -1,6 +1,7 @@
 """Every page in a real browser: whether it fits each width, and which accessibility problems axe finds.
 
-PICTURES=folder saves a screenshot of each page, at each width and in each colour scheme.
+PICTURES=folder saves a screenshot of each page, at each width and in each colour scheme. That is the scene with long
+names; `-m release` gives the others.
 """
 
 import os

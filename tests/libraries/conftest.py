@@ -22,6 +22,10 @@ def flower_in_memory(monkeypatch):
     from fabric_fl import local_network
 
     def network(names, tokens, **arguments):
-        return local_network(names, tokens=tokens, **arguments) if any(arguments.values()) else temporary_network(names)
+        return (
+            local_network(names, tokens=tokens, **arguments)
+            if any(arguments.values())
+            else temporary_network(names, tokens)
+        )
 
     monkeypatch.setattr("fabric_fl.flower.runner.local_network", network)

@@ -127,6 +127,6 @@ def test_a_job_with_a_gradient_evaluates_twice_in_a_round_and_pays_as_one_withou
         result = local.train(task, data, holdout=holdout, model=network, fit=fit, evaluate=evaluate)
         return [result.scores[name].payment for name in names]
 
-    with temporary_network(names) as local:
+    with temporary_network(names, tokens=18000) as local:
         assert paid("gradient", 0) == pytest.approx(paid("differences", 0.1), rel=0.01)
     assert calls.count("gradient") <= 3 * (3 + 2 * 2) < calls.count("differences")

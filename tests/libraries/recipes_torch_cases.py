@@ -26,7 +26,9 @@ LIBRARIES = {
 }
 RESTARTING = f"""
 python() {{
-    while forked {Path(__file__).with_name("watched_recipe.py")} "$@"; [ $? = 137 ]; do :; done
+    local start=forked
+    [ "$4" != East ] || start="command python"  # One job imports its libraries itself.
+    while $start {Path(__file__).with_name("watched_recipe.py")} "$@"; [ $? = 137 ]; do :; done
 }}
 """
 

@@ -84,7 +84,7 @@ def test_a_freed_task_keeps_its_payments_and_its_last_model(home, stored):
 
 @pytest.mark.tff
 @pytest.mark.filterwarnings("ignore")  # TensorFlow's own, while it is imported
-@pytest.mark.parametrize(("version", "task"), HALF_DONE, indirect=["version"])
+@pytest.mark.parametrize(("version", "task"), HALF_DONE, indirect=["version"], scope="module")
 def test_a_half_done_keras_task_ends_with_nearly_the_same_model_and_its_audit_holds(home, stored, task, tmp_path):
     released = stored[task]["outcome"]["digests"]
     assert outcome(home, task)["digests"] == released[:STOPPED_IN]

@@ -188,7 +188,11 @@ class Shell:
         return self.finish()
 
     def preload(self, *libraries: str) -> None:
-        """Import libraries once, and let each later `python FILE` run in a fork. So does the command `forked FILE`."""
+        """Import libraries once, and let each later `python FILE` run in a fork. So does the command `forked FILE`.
+
+        `kill` does not reach such a program, and it keeps the variables that were set before, even after `unset`.
+        For a fresh start, or for options such as `-m`, write `command python`.
+        """
         helper = shlex.quote(str(Path(__file__).with_name("forked_python.py")))
         address = shlex.quote(str(Path(self._scratch.name, "socket")))
         self.run(f"python {helper} serve {address} {shlex.join(libraries)}")

@@ -21,8 +21,8 @@ COUNTS = {"rest": 5, "libraries": 2}
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
 LIMIT_S = 780
 """The processor time of a part that ends within ten minutes on two cores."""
-TOTAL_LIMIT_S = 6000
-"""The processor time of all files together, with which CI ends within about an hour on two cores."""
+TOTAL_LIMIT_S = 4300
+"""The processor time of all files together. It keeps CI within its 90 minutes on two slow cores."""
 _QUICK_S = 1.5
 _CORE_S = 4
 _UNMEASURED_S = 20  # what a new slow file is assumed to take

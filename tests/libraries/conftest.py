@@ -8,7 +8,7 @@ os.environ |= {
     "FLWR_DISABLE_UPDATE_CHECK": "1",
     "FLWR_TELEMETRY_ENABLED": "0",
     "HF_HUB_DISABLE_TELEMETRY": "1",
-    "JAX_DISABLE_MOST_OPTIMIZATIONS": "1",  # Optimising these small models takes longer than training them.
+    "JAX_DISABLE_MOST_OPTIMIZATIONS": "1",  # These small models train for only a few steps.
     "KERAS_BACKEND": "jax",
     "OMP_NUM_THREADS": "1",  # Several organisations and several files of tests share the cores.
 }

@@ -90,7 +90,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def converted(noted: dict[str, float], kept: dict[str, float]) -> dict[str, float]:
-    """Return the noted times as the machine of the kept times would give them, by the median ratio of common files."""
+    """Scale new times to the machine that recorded `kept`, by the median ratio of the files that both have."""
     ratios = [kept[name] / seconds for name, seconds in noted.items() if min(seconds, kept.get(name, 0)) >= _COMPARED_S]
     if kept and len(ratios) < _COMPARED_FILES:
         sys.exit(

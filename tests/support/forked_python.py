@@ -4,7 +4,8 @@
     forked_python.py run SOCKET PROGRAM ARGUMENT…
 
 `serve` returns when the libraries are imported. Its server stays in the caller's process group, and must be killed with
-it. `run` gives the program its folder, variables and standard streams, and exits as a shell would report the program.
+it. `run` gives the program its folder, variables and standard streams, and exits with the program's status, or with
+128 plus the number of the signal that killed it.
 """
 
 import gc

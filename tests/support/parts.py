@@ -22,7 +22,7 @@ PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for num
 LIMIT_S = 780
 """The processor time of a part that ends within ten minutes on two cores."""
 TOTAL_LIMIT_S = 4300
-"""The processor time of all files together. It keeps CI within its 90 minutes on two slow cores."""
+"""The limit on the processor time of all files together, to keep CI within its 90 minutes on two slow cores."""
 _QUICK_S = 1.5
 _CORE_S = 4
 _UNMEASURED_S = 20  # what a new slow file is assumed to take

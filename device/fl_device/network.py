@@ -7,7 +7,7 @@ A loss is `binary_crossentropy` (one output), `sparse_categorical_crossentropy` 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 import numpy as np
@@ -24,7 +24,7 @@ def train(
     loss: str,
     *,
     rate: float,
-    batches: list[npt.NDArray[np.int64]],
+    batches: Iterable[npt.NDArray[np.int64]],
     sample_weights: npt.NDArray[Any] | None = None,
     extra_gradient: Callable[[int, Float64], Float64] | None = None,
 ) -> Weights:

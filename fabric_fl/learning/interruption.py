@@ -1,13 +1,14 @@
-"""End the threads that wait for their turn to train or evaluate, once nobody wants their result.
+"""End the threads that train, or wait for their turn to do so, once nobody wants their result.
 
-Organisations in one process, or in one worker, take turns. Without this, each would still run its `fit` after Ctrl-C.
+Ctrl-C reaches only the main thread, and the organisations of a simulation have others. Built-in training ends at its
+next batch. A user's `fit` is never ended from outside, because it may be writing a checkpoint.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
 from contextvars import ContextVar
 from typing import TypeVar
 
@@ -16,11 +17,12 @@ from fabric_fl.notices import warn
 logger = logging.getLogger(__name__)
 
 _Result = TypeVar("_Result")
+_Item = TypeVar("_Item")
 _signals: ContextVar[tuple[threading.Event, ...]] = ContextVar("signals", default=())
 
 
 class Interrupted(BaseException):
-    """Ends a job before a call of its trainer. Like Ctrl-C, it passes the handlers for errors of the user's code."""
+    """Ends a job without a result of its trainer. Like Ctrl-C, it passes the handlers for errors of the user's code."""
 
 
 def interruptible(call: Callable[[], _Result], *signals: threading.Event) -> Callable[[], _Result]:
@@ -37,10 +39,22 @@ def interruptible(call: Callable[[], _Result], *signals: threading.Event) -> Cal
     return run
 
 
+def is_interrupted() -> bool:
+    """Return whether one of this thread's signals is set."""
+    return any(signal.is_set() for signal in _signals.get())
+
+
 def raise_if_interrupted() -> None:
-    """Raise `Interrupted` if one of this thread's signals is set. Call it when the thread has got its turn."""
-    if any(signal.is_set() for signal in _signals.get()):
+    """Raise `Interrupted` if one of this thread's signals is set."""
+    if is_interrupted():
         raise Interrupted
+
+
+def unless_interrupted(items: Iterable[_Item]) -> Iterator[_Item]:
+    """Yield the items, such as a round's batches, and call `raise_if_interrupted` before each."""
+    for item in items:
+        raise_if_interrupted()
+        yield item
 
 
 def warn_of_running_call() -> None:

@@ -19,6 +19,7 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.examples import Examples, require_max_examples, require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
+from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.privacy.dp_sgd import DPSGD, Float64, Weights, train_dp_sgd
@@ -128,7 +129,7 @@ class NumpyTrainer(BaseTrainer):
                 read.y,
                 task.loss,
                 rate=float(task.learning_rate),
-                batches=read.batches,
+                batches=unless_interrupted(read.batches),
                 sample_weights=read.weights,
                 extra_gradient=None if task.algorithm is None else pull,
             )
@@ -142,7 +143,7 @@ class NumpyTrainer(BaseTrainer):
         def clipped(current: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
             total = [np.zeros_like(array) for array in current]
             for read in self._data.read(parts):
-                for some in read.batches:
+                for some in unless_interrupted(read.batches):
                     own = None if read.weights is None else read.weights[some]
                     x, y = read.x[some].astype(np.float64), read.y[some]
                     part = clipped_gradients(current, x, y, task.loss, noise, own)

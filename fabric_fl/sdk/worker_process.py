@@ -34,17 +34,21 @@ import numpy as np
 from tblib import pickling_support
 
 from fabric_fl.aggregation.errors import WorkerError
+from fabric_fl.learning.interruption import interruptible
 from hlf.osutil.portability import is_posix
 
 CHUNK_BYTES = 2**20
 ALIGNMENT = 64
 """PyTorch aligns its memory to this many bytes, and its results can depend on that."""
+INTERRUPT = -1
+"""The ticket of a message that ends the built-in training of the present request."""
 _WATCH_S = 0.5
 _PLAIN = (str, int, float, type(None))
 _outbox: SimpleQueue[tuple[Any, ...]] = SimpleQueue()  # Unlike a pipe, it can be used while garbage is collected.
 _inboxes: dict[int | None, SimpleQueue[Pickled]] = {None: SimpleQueue()}
 """The queue of the parent's requests, under None, and one for each awaited outcome of a callback, by its ticket."""
 _tickets = count()
+_interrupted = threading.Event()
 _cached_functions: dict[int, Callable[..., Any]] = {}
 
 
@@ -168,7 +172,7 @@ class _Host:
         self._levels: Mapping[str, int] = {"": logging.root.level}
 
     def answer(self, request: Pickled) -> bytes:
-        return outcome_of(lambda: self._run(*request.load()))
+        return outcome_of(interruptible(lambda: self._run(*request.load()), _interrupted))
 
     def preload(self, path: Sequence[str], directory: Path, modules: Sequence[str]) -> None:
         _look_in(path, directory)
@@ -248,6 +252,11 @@ def _fill_inboxes(pipe: Connection, parent: int) -> None:
 
 
 def _deliver(ticket: int | None, message: Pickled) -> None:
+    if ticket == INTERRUPT:
+        _interrupted.set()
+        return
+    if ticket is None:
+        _interrupted.clear()
     with suppress(KeyError):  # An interrupted call no longer waits for its callback.
         _inboxes[ticket].put(message)
 

@@ -40,7 +40,7 @@ import numpy as np
 from loky.backend.process import LokyProcess
 
 from fabric_fl.aggregation.errors import WorkerError
-from fabric_fl.learning.interruption import interruptible, raise_if_interrupted
+from fabric_fl.learning.interruption import interruptible, is_interrupted, raise_if_interrupted
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
@@ -274,11 +274,14 @@ def _set_aside_if_large(large: list[pickle.PickleBuffer], buffer: pickle.PickleB
 
 
 def _has_message(pipe: Connection, process: LokyProcess) -> bool:
-    """Wait for a message; False if the process ends first. Its children may keep the pipe open."""
-    while not pipe.poll(_POLL_S):
+    """Wait for a message, and pass on an interruption; False if the process ends, whose children may keep the pipe."""
+    while True:
+        if is_interrupted():
+            send(pipe, worker_process.INTERRUPT, Pickled(b""))
+        if pipe.poll(_POLL_S):
+            return True
         if not process.is_alive():
             return False
-    return True
 
 
 def _closed_error() -> WorkerError:

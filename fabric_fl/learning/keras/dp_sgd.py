@@ -11,6 +11,7 @@ import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train_dp_sgd
 from fabric_fl.learning.trainer import TrainingTask
 
@@ -59,7 +60,7 @@ class KerasDPSGD:
         def clipped(current: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
             _assign_to_variables(variables, current)
             total = [np.zeros_like(array) for array in current]
-            for part in parts:
+            for part in unless_interrupted(parts):
                 padded = np.resize(part, task.batch_size)  # so that JAX compiles one shape
                 rows = self._gradients(*(array[padded] for array in examples))
                 of_part = _clipped_sum([row[: len(part)] for row in rows], self._noise)

@@ -20,6 +20,7 @@ from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, TrainingError
+from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.learning.keras.batch_normalisation import require_frozen_statistics
 from fabric_fl.learning.keras.dp_sgd import KerasDPSGD, require_dp_sgd_support
 from fabric_fl.learning.keras.fingerprint import require_same_outputs
@@ -204,6 +205,7 @@ class KerasTrainer(BaseTrainer):
             variable.assign(np.array([seed % (1 << 32), index], np.uint32))
         with nullcontext() if task.algorithm is None else _drift_correction(network, task, model):
             for batch in task.batches(partial(batches_of, len(arrays[0]), task.batch_size, seed)):
+                raise_if_interrupted()
                 network.train_on_batch(*(part[batch] for part in arrays))
 
     def _training_arrays(self, max_examples: int | None) -> dict[str, tuple[Array, ...]]:

@@ -6,13 +6,16 @@ Calling a computation directly would start TFF's executor process, which opens a
 from __future__ import annotations
 
 from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from functools import partial
 from importlib import import_module
 from queue import Empty, LifoQueue
 from typing import Any
 
+from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.learning.tff.runtime import federated, tensorflow
 
+_POLL_S = 0.1
 _WAIT_S = 0.5
 """Seconds for which a run waits for a busy session, because a new one takes about as long to optimise its graph."""
 
@@ -71,12 +74,25 @@ class ComputationSession:
             session = self._idle.get(timeout=_WAIT_S)
         except Empty:
             session = self._new_session()
+        thread = ThreadPoolExecutor(1, "computation")  # Python handles no signal in a thread that is in TensorFlow.
         try:
-            if self._initialise:
-                session.run(self._initialise, feed)
-            return list(session.run(self._results, feed))
+            raise_if_interrupted()
+            running = thread.submit(self._run_in, session, feed)
+            while not wait([running], _POLL_S).done:
+                raise_if_interrupted()
+        except BaseException:
+            session.close()  # This cancels the computation.
+            session = self._new_session()
+            raise
         finally:
+            thread.shutdown(wait=False)
             self._idle.put(session)
+        return running.result()
+
+    def _run_in(self, session: Any, feed: dict[str, Any]) -> list[Any]:
+        if self._initialise:
+            session.run(self._initialise, feed)
+        return list(session.run(self._results, feed))
 
 
 def initial_state(process: Any) -> Any:

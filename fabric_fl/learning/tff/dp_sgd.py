@@ -22,6 +22,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train_dp_sgd
 from fabric_fl.learning.tff.client_update import ClientUpdate
 from fabric_fl.learning.tff.in_process import Client
@@ -38,6 +39,7 @@ PER_RECORD_LAYERS = frozenset(
     }
 )  # fmt: skip
 """Layers that never mix the records of a batch in inference mode, whatever their settings."""
+_BATCHES_PER_CALL = 16  # Each call of TensorFlow takes some time, but Python handles no signal during one.
 
 
 class DPSGDRunner:
@@ -97,7 +99,7 @@ class DPSGDRunner:
             self._noise,
             epochs=self._epochs,
             rate=self._rate,
-            at_once=records if self._kernels and not streamed else self._at_once,
+            at_once=self._at_once * (_BATCHES_PER_CALL if self._kernels and not streamed else 1),
             clipped=partial(self.clipped_gradients, data),
         )
         deltas = [np.zeros_like(array) for array in initial]
@@ -113,7 +115,7 @@ class DPSGDRunner:
             variable.assign(array.astype(np.float32))
         tf = tensorflow()
         total = [np.zeros_like(array) for array in weights]
-        for places in parts:
+        for places in unless_interrupted(parts):
             if isinstance(data, Streamed):
                 sums = self._compiled(tf.range(len(places), dtype=tf.int64), *map(tf.constant, data.read(places)))
             else:

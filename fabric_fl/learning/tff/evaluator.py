@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.tff.client_update import ClientUpdate
 from fabric_fl.learning.tff.io_spec import Interface, mask_of
 from fabric_fl.learning.tff.runtime import tensorflow, trace_function
@@ -101,6 +102,6 @@ class Evaluator:
 
 def _batches(x: Array, y: Array, size: int) -> Iterator[tuple[int, tuple[Any, Any]]]:
     tf = tensorflow()
-    for start in range(0, len(x), size):
+    for start in unless_interrupted(range(0, len(x), size)):
         features = x[start : start + size]
         yield len(features), (tf.constant(features), tf.constant(y[start : start + size]))

@@ -8,6 +8,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.errors import DataError, ModelError
+from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.privacy.dp_sgd import DPSGD, Weights, require_sgd, train_dp_sgd
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
 from fabric_fl.learning.torch.losses import LOSSES
@@ -41,7 +42,7 @@ def train_module_dp_sgd(task: TrainingTask, module: TaskModule, data: TorchData,
     def clipped(weights: Weights, parts: list[npt.NDArray[np.int64]]) -> Weights:
         _copy_into_parameters(parameters, weights)
         total = [np.zeros_like(array) for array in weights]
-        for batch in data.batches(parts):
+        for batch in unless_interrupted(data.batches(parts)):
             of_batch = clipped_gradients(module, task.loss, to_device(batch, device), noise)
             total = [before + part for before, part in zip(total, of_batch, strict=True)]
         return total

@@ -19,6 +19,7 @@ from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import class_weights, require_max_examples, require_weighted_classes
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
+from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.own_code.accounting import names_of
@@ -293,7 +294,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         read = self._data.batches([part for split in parts for part in split])
         for batch, split in zip(batches, parts, strict=True):
             optimizer.zero_grad()
-            for part in split:
+            for part in unless_interrupted(split):
                 weights = None if self._data.weights is None else self._data.weights[part]
                 loss, _, _ = self._forward(task, module, to_device(next(read), self._device), weights, is_training=True)
                 (loss * (len(part) / len(batch))).backward()
@@ -418,7 +419,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         size = -(-task.batch_size // self._accumulate) * (1 if torch.is_grad_enabled() else 4)
         chosen = held_out.in_order(size)
         with _reporting_out_of_memory():
-            for numbers, batch in zip(chosen, held_out.batches(chosen), strict=True):
+            for numbers, batch in zip(unless_interrupted(chosen), held_out.batches(chosen), strict=True):
                 yield *self._forward(task, module, to_device(batch, self._device)), len(numbers) / len(held_out)
 
     def _holdout_loss_and_predictions(self, task: TrainingTask, model: ModelBlob) -> tuple[float, Array, Array]:

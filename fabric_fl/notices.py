@@ -116,12 +116,13 @@ def apply_filters(notices: Iterable[Notice]) -> list[Notice]:
 
 def log(logger: logging.Logger, notice: Notice, level: int = logging.WARNING) -> None:
     """Log a notice that has passed the filters, with its code at the end and in the record's `code`."""
-    logger.log(level, "%s", notice.with_code, extra={"code": notice.code})
+    logger.log(level, notice.with_code, extra={"code": notice.code}, stacklevel=2)
 
 
 def warn(logger: logging.Logger, code: str, message: str, *arguments: object) -> None:
     """Log a warning if it passes the filters. The arguments fill in the message, as in `logging`."""
-    Channel.to_log(logger)(Notice(code, message % arguments if arguments else message))
+    if apply_filters([Notice(code, message % arguments if arguments else message)]):
+        logger.log(logging.WARNING, Notice(code, message).with_code, *arguments, extra={"code": code}, stacklevel=2)
 
 
 class Channel:
@@ -165,8 +166,10 @@ _KIT_CODES = {
 def _filter_kit_record(record: logging.LogRecord) -> bool:
     if record.levelno != logging.WARNING or hasattr(record, "code"):
         return True
-    warn(logging.getLogger(record.name), _KIT_CODES[record.name], record.getMessage())
-    return False
+    record.code = code = _KIT_CODES[record.name]
+    is_shown = bool(apply_filters([Notice(code, record.getMessage())]))
+    record.msg = Notice(code, str(record.msg)).with_code
+    return is_shown
 
 
 for _name in _KIT_CODES:

@@ -14,7 +14,7 @@ from network_in_memory import NAMES, network_in_memory
 import fabric_fl as fl
 from fabric_fl.cli import main
 from fabric_fl.notice_codes import MEANINGS
-from fabric_fl.notices import VARIABLE
+from fabric_fl.notices import VARIABLE, warn
 from fabric_fl.reporting.problems.problem import Kind
 from fabric_fl.workspace import actions
 from fl_chaincode.training import spec_parser
@@ -160,3 +160,11 @@ def test_only_services_log_warnings_without_a_code_and_the_table_has_exactly_the
 
     assert [name for name in uncoded if not name.startswith(SERVICES)] == []
     assert used | problems | {"FL-NOTE-WAITING"} == set(MEANINGS)
+
+
+def test_a_log_record_has_its_template_its_arguments_and_its_caller(caplog):
+    warn(logging.getLogger("fabric_fl"), "FL-WARN-STORE", "%s is full", "100% of the store")
+
+    (record,) = caplog.records
+    assert (record.msg, record.pathname) == ("%s is full [FL-WARN-STORE]", __file__)
+    assert record.getMessage() == "100% of the store is full [FL-WARN-STORE]"

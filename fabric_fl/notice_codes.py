@@ -191,6 +191,8 @@ MEANINGS = {
     "FL-WARN-NO-CURVES": "Your records are missing from the survival curves that follow this analysis.",
     "FL-WARN-LINKED-FAILURE": "A party of a linked analysis has sent something invalid, so the round cannot end.",
     "FL-WARN-STORE": "A blob store cannot be read or written, or lacks a file. `fabric-fl doctor` checks the stores.",
+    "FL-WARN-NOT-MEMBER": "The task names an organisation that is no member of the consortium. Stores reject it, and "
+    "the task waits for it, unless each member has it in `readers`.",
     "FL-WARN-NOT-DELETED": "Files of old rounds stay in your store, and take disk space.",
     "FL-WARN-PRIVATE-FOLDER": "A file in your private folder cannot be read or written. Check the disk and the "
     "folder's permissions.",

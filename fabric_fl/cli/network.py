@@ -363,6 +363,7 @@ def upgrade(home: Path, out: Output) -> None:
 
     The peers switch to it once a majority has approved; until then, the present contract runs.
     """
+    from fabric_fl.network.doctor.jobs import non_members_in
     from fabric_fl.network.fabric.contract_status import contract_status
 
     last = load_requested(Home.at(home))
@@ -379,6 +380,8 @@ def upgrade(home: Path, out: Output) -> None:
         upgrade=True,
         tell=lambda line: click.echo(line, err=True),
     )
+    for finding in dict.fromkeys(each for profile in running.profiles() for each in non_members_in(profile)):
+        click.echo(f"{finding.problem}. {finding.remedy}", err=True)
     status = contract_status(home) if last.engine == "fabric" else None
     if status is not None:
         out.text(status.sentence, dataclasses.asdict(status))

@@ -56,9 +56,10 @@ class MemberCalls(ContractCalls):
 
         Args:
             request_id: The motion's ID, which all its voters must use.
-            kind: "add" or "remove" to give or take away an organisation's vote in the consortium; "suspend" or
-                "reinstate" for its participation in tasks; "admit" or "dismiss" for its membership of the Fabric
-                channel; "orderers" to change its orderers; "cancel" to cancel a task.
+            kind: "add" or "remove" to give or take away an organisation's vote in the consortium, and with it its
+                access to the members' stores; "suspend" or "reinstate" for its participation in tasks; "admit" or
+                "dismiss" for its membership of the Fabric channel; "orderers" to change its orderers; "cancel" to
+                cancel a task.
             subject: The organisation's MSP ID, or the task's ID.
             attachment: Further details of the organisation to admit or dismiss, such as its join request. All voters
                 must give the same text.
@@ -184,6 +185,12 @@ class MemberCalls(ContractCalls):
         `replaces` is an earlier address: members whose local settings still name it then use `url` instead.
         """
         return self._write(StoreAddress, "stores:Publish", {"url": url} | ({"replaces": replaces} if replaces else {}))
+
+    def members(self) -> frozenset[str]:
+        """Return the MSP IDs of the organisations that the members' stores serve."""
+        from fabric_fl.ledger.admission import member_organisations
+
+        return member_organisations(self._evaluate)
 
     def store_addresses(self) -> tuple[StoreAddress, ...]:
         """Return the addresses that organisations have published for their blob stores."""

@@ -12,6 +12,7 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.coin_selection import entries_covering, pay_from
 from fabric_fl.ledger.display_names import named
+from fabric_fl.ledger.non_members import non_member_problems
 from fabric_fl.notices import Channel, Notice, Notify, apply_filters, coded, current_filters
 from fabric_fl.reporting.revoked import revoked_data
 from fabric_fl.tasks.first_model import first_model_warning
@@ -49,7 +50,7 @@ def create_task(ledger: FLLedger, store: BlobStore, msp_id: str, draft: TaskDraf
         draft = with_original_version(draft, ledger.find_task(str(draft.spec["id"])))
     require_funds(ledger, msp_id, draft)
     raise_if_warning_is_error(draft)
-    for notice in first_model_notices(ledger, draft):
+    for notice in notices_from_ledger(ledger, draft):
         notify(notice)
     # The model is stored first, so that it is available as soon as the task can be read.
     initial = store.put(draft.initial)
@@ -71,9 +72,13 @@ def raise_if_warning_is_error(draft: TaskDraft) -> None:
             apply_filters((*task_notices(task_of(draft.spec, None)), *unmasked_notices(draft.spec)))
 
 
-def first_model_notices(ledger: FLLedger, draft: TaskDraft) -> list[Notice]:
-    """Return the warning about the task's first model, if any; raise WarningError if a filter makes it an error."""
-    return apply_filters(coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, draft.spec, draft.initial)))
+def notices_from_ledger(ledger: FLLedger, draft: TaskDraft) -> list[Notice]:
+    """Return the warnings about a task's first model and its organisations; raise WarningError if one is an error."""
+    spec = draft.spec
+    problems = non_member_problems(ledger, spec["id"], [*spec["trainers"], *spec["validators"]])
+    non_members = coded("FL-WARN-NOT-MEMBER", *(f"{problem}. {remedy}" for problem, remedy in problems))
+    first_model = coded("FL-WARN-FIRST-MODEL", first_model_warning(ledger, spec, draft.initial))
+    return apply_filters((*first_model, *non_members))
 
 
 def _revoked_data_notices(ledger: FLLedger, task: str) -> Iterator[Notice]:

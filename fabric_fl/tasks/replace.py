@@ -16,7 +16,7 @@ from fabric_fl.ledger.client import with_newest_versions
 from fabric_fl.ledger.unknown_outcome import advising
 from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.cancel import end_task
-from fabric_fl.tasks.create import create_task, first_model_notices, raise_if_warning_is_error
+from fabric_fl.tasks.create import create_task, notices_from_ledger, raise_if_warning_is_error
 from fabric_fl.tasks.guard_choice import with_guard
 from fabric_fl.tasks.masking_check import require_no_exposed_update
 from fabric_fl.tasks.resolve import with_msp_ids, with_original_version
@@ -90,7 +90,7 @@ def replace_task(
         require_no_exposed_update(ledger, following.spec)
     # `create_task` would apply the user's filters to these warnings only after the cancellation.
     raise_if_warning_is_error(following)
-    first_model_notices(ledger, following)
+    notices_from_ledger(ledger, following)
     if running and not status.cancelled:
         ledger.cancel_task(old.id)
     has_notified = False

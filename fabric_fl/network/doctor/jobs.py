@@ -35,6 +35,26 @@ def problems_in(folder: Path) -> list[Finding]:
         profile = ConnectionProfile.load(folder)
         with open_ledger(profile, patience=0) as ledger:
             findings += problems_of(ledger, profile.msp_id, folder, profile.participant.private)
+        findings += non_members_in(folder)
+    return findings
+
+
+def non_members_in(folder: Path) -> list[Finding]:
+    """Return a finding for each partner in a running task that the store of this folder's organisation rejects."""
+    from fabric_fl.jobs.standing.connection import open_ledger
+    from fabric_fl.ledger.non_members import non_member_problems
+    from hlf.profile import ConnectionProfile
+
+    findings: list[Finding] = []
+    with suppress(FabricFLError, OSError):
+        profile = ConnectionProfile.load(folder)
+        admitted = {profile.msp_id, *profile.participant.readers}
+        with open_ledger(profile, patience=0) as ledger:
+            for head in ledger.running_heads():
+                task = ledger.task(head.task)
+                partners = {*task.trainers, *task.validators}
+                if profile.msp_id in (task.sponsor, *partners):
+                    findings += [Finding(*each) for each in non_member_problems(ledger, task.id, partners - admitted)]
     return findings
 
 

@@ -26,6 +26,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── CopyMissing                      the copy of the ledger is not ready yet
     ├── CrossingError                    a linked analysis cannot continue
     ├── CheckpointError                  a reader's position cannot be read
+    ├── DamagedFileError                 a file that fabric-fl has written cannot be read
     ├── DeviceError                      an organisation's devices cannot be registered or served
     ├── DraftMissing                     the draft of a question does not exist
     ├── ExampleError                     a process of an example failed

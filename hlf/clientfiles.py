@@ -5,7 +5,6 @@ Except for participant.json, the files use Fabric's own formats, so Fabric's too
 
 from __future__ import annotations
 
-import json
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.json_files import write_json
 
 DEFAULT_MIN_COUNT = 10
 """The initial `least` in participant.json. The organisation joins a statistical analysis only if that sets at least
@@ -135,7 +135,7 @@ def write_participant_file(
         **({"readers": list(readers)} if readers else {}),
     }
     # Only the owner may read the file, because store credentials may be added to it later.
-    write_atomically(folder / "participant.json", json.dumps(record, indent=2, sort_keys=True) + "\n", mode=PRIVATE)
+    write_json(folder / "participant.json", record, indent=2, sort_keys=True)
 
 
 def write_client_files(
@@ -151,7 +151,7 @@ def write_client_files(
     (folder / "tls" / "orderer.pem").write_bytes(orderers[0].tls_ca)
     # The profile may hold the registrar's secret, so it is private. It is replaced atomically for concurrent readers.
     profile = connection_profile(own, members, orderers, channel)
-    write_atomically(folder / "connection.json", json.dumps(profile, indent=2) + "\n", mode=PRIVATE)
+    write_json(folder / "connection.json", profile, indent=2)
     (folder / "core.yaml").write_text(_CORE_YAML)
     variables = dict(peer_variables(folder.resolve(), own, orderers[0], channel))
     _write_shell_exports(folder / "env", variables)

@@ -12,7 +12,6 @@ process id, even if the parent process is killed.
 
 from __future__ import annotations
 
-import json
 import os
 import signal
 import socket
@@ -21,6 +20,7 @@ import sys
 import tempfile
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
+from operator import itemgetter
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -31,6 +31,7 @@ from hlf.devnet.control import request_fault
 from hlf.errors import FabricError
 from hlf.gateway import Contract, EvaluateError, Gateway, connect
 from hlf.osutil import child_process
+from hlf.osutil.json_files import read_json
 from hlf.osutil.polling import poll_until
 from hlf.osutil.ports import free_ports
 
@@ -177,7 +178,7 @@ class Network:
         Raises:
             ValueError: The fault is unknown, or its arguments are wrong.
         """
-        port = json.loads((self.directory / "ready.json").read_text())["control"]
+        port = read_json(self.directory / "ready.json", itemgetter("control"))
         return request_fault(port, name, **arguments)
 
     def kill(self, name: str, number: int = signal.SIGKILL) -> None:

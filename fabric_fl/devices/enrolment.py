@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from fabric_fl.devices.certificate import ensure_certificate
 from fabric_fl.devices.errors import DeviceError
 from fabric_fl.devices.registry import Register
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import write_json
 
 
 def add_device(folder: Path, name: str, url: str, file: Path) -> None:
@@ -30,7 +29,7 @@ def add_device(folder: Path, name: str, url: str, file: Path) -> None:
         secret = register.add(name)
         try:
             fields = {"name": name, "secret": secret, "url": url.rstrip("/"), "root": ensure_certificate(folder, host)}
-            write_atomically(file, json.dumps(fields, indent=1), mode=PRIVATE, durable=True)
+            write_json(file, fields, durable=True, indent=1)
         except OSError as error:
             register.remove(name)  # The device's secret was not saved.
             raise DeviceError(

@@ -31,6 +31,7 @@ from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_o
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fl_chaincode.canonical import H
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 from hlf.osutil.polling import poll_until
 
 _POLL_S = 0.1
@@ -198,12 +199,12 @@ class DeviceTrainer:
         """
         blob, terms = encode(model), self._path.with_suffix(".json")
         if terms.exists():
-            most = json.loads(terms.read_text(encoding="utf-8"))["most"]
+            most = read_json(terms, lambda fields: int(fields["most"]))
         else:
             room = (1 << 63) // USUAL_BOUND // self._collector.capacity  # so that no sum overflows
             most = min(_weight_cap(self._collector.register.ready()), room)
             terms.parent.mkdir(mode=0o700, exist_ok=True)
-            write_atomically(terms, json.dumps({"most": most}), mode=PRIVATE, durable=True)
+            write_json(terms, {"most": most}, durable=True)
         work = self._work_for(task, model)
         self._collector.open(
             Round(self._path.name, task.id, work, blob, digest(blob), model.tensors.size, USUAL_F, USUAL_BOUND, most)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import random
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
@@ -26,7 +25,7 @@ from fabric_fl.flower.strategies import count_key_of, name_of, parts_of, replace
 from fabric_fl.flower.trial_copy import trial_copy
 from fabric_fl.learning.datasets.convert import Array
 from fl_chaincode.records import Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 
 PLAIN_STEP = {"step": "fedavg", "learning_rate": "1"}
 """The server step that only applies the aggregated update."""
@@ -70,12 +69,15 @@ class Equivalent:
         """Write these settings as JSON."""
         file.parent.mkdir(parents=True, exist_ok=True)
         evaluation = self.evaluation and self.evaluation.hex()
-        write_atomically(file, json.dumps(vars(self) | {"evaluation": evaluation}), mode=PRIVATE, durable=True)
+        write_json(file, vars(self) | {"evaluation": evaluation}, durable=True)
 
     @classmethod
     def load(cls, file: Path) -> Self:
         """Read what `save` has written."""
-        saved = json.loads(file.read_text(encoding="utf-8"))
+        return read_json(file, cls._from_json)
+
+    @classmethod
+    def _from_json(cls, saved: Any) -> Self:
         return cls(**saved | {"evaluation": saved["evaluation"] and bytes.fromhex(saved["evaluation"])})
 
 

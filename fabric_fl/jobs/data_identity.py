@@ -2,16 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from functools import cached_property
+from os import PathLike
 from pathlib import Path
 
 from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.privacy.keys import has_declaring_key
 from fabric_fl.tasks.declarations import possible_digests
+from fl_chaincode.records import Declaration
 
 
 class DataIdentity:
-    """What identifies a trainer's data, as they were when the organisation began to use that trainer.
+    """What identifies a trainer's data.
+
+    Files are hashed when the organisation begins to use the trainer, because they can be replaced. Arrays and
+    DataFrames take longer, and are hashed only when there is something to compare them with.
 
     Attributes:
         sources: The data as the user gave them.
@@ -26,13 +32,37 @@ class DataIdentity:
         self.assumed: dict[str, tuple[str, ...]] = {}
         self.has_declarations = False
         self.notices: set[str] = set()
-        self.hash_if_declared()
+        self.hash_files_if_declared()
 
-    def hash_if_declared(self) -> bool:
-        """Compute the digests before a file is replaced, if this folder has declared data; return whether it has."""
-        return has_declaring_key(self._private) and bool(self.digests)
+    def hash_files_if_declared(self) -> bool:
+        """Hash those of the data that are files, if this folder has declared data; return whether it has."""
+        if not has_declaring_key(self._private):
+            return False
+        if _is_path(self.sources.data):
+            _ = self.data_digests
+        if _is_path(self.sources.holdout):
+            _ = self.holdout_digests
+        return True
+
+    def may_match(self, declarations: Iterable[Declaration]) -> bool:
+        """Return False if their size shows, without hashing, that no declaration is of the training data."""
+        data = self.sources.data
+        if _is_path(data):
+            return True
+        features = data[0] if isinstance(data, tuple | list) and data else data
+        shape = getattr(features, "shape", None)
+        return not shape or any(each.num_examples == shape[0] for each in declarations)
 
     @cached_property
-    def digests(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """The digests that a declaration of the training data could have, and those for a separate holdout."""
-        return possible_digests(self.sources.data, self._private), possible_digests(self.sources.holdout, self._private)
+    def data_digests(self) -> tuple[str, ...]:
+        """The digests that a declaration of the training data could have."""
+        return possible_digests(self.sources.data, self._private)
+
+    @cached_property
+    def holdout_digests(self) -> tuple[str, ...]:
+        """The digests that a declaration of a separate holdout could have."""
+        return possible_digests(self.sources.holdout, self._private)
+
+
+def _is_path(data: object) -> bool:
+    return isinstance(data, str | PathLike)

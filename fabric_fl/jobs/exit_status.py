@@ -8,14 +8,13 @@ A job that is killed leaves no status, and can simply be restarted.
 from __future__ import annotations
 
 import datetime
-import json
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 
 _FILE = "said.json"
 _NEEDS_PERSON_PREFIXES = ("FL-APPROVAL-", "FL-DATA-", "FL-MASK-SHOWN", "FL-PLAN-", "FL-PRIVACY-")
@@ -61,9 +60,7 @@ def recording_exit_status(private: Path, task: str) -> Iterator[None]:
 
 def read_exit_status(private: Path, task: str) -> ExitStatus | None:
     """Return the exit status of a task's last job; None if it was killed, is still running or never ran."""
-    with suppress(OSError, ValueError, TypeError):
-        return ExitStatus(**json.loads((private / task / _FILE).read_text(encoding="utf-8")))
-    return None
+    return read_cache(private / task / _FILE, lambda fields: ExitStatus(**fields), None)
 
 
 def clear_exit_status(private: Path, task: str) -> None:
@@ -75,4 +72,4 @@ def _write_exit_status(file: Path, code: str = "", message: str = "", remedy: st
     now = datetime.datetime.now(datetime.UTC)
     status = ExitStatus(code, message, remedy, f"{now:%Y-%m-%d %H:%M}")
     with suppress(OSError):  # a failed write must not hide the job's own error
-        write_atomically(file, json.dumps(asdict(status), ensure_ascii=False), mode=PRIVATE)
+        write_json(file, asdict(status), ensure_ascii=False)

@@ -6,7 +6,6 @@ lists the organisation's joins of masked tasks. It reads an old task only once, 
 
 from __future__ import annotations
 
-import json
 from collections.abc import Sequence
 from contextlib import suppress
 
@@ -17,6 +16,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import Journal
 from fabric_fl.jobs.kept_models import KeptRecord
+from fabric_fl.learning.columns.own_totals import has_added_nothing
 from fabric_fl.learning.columns.plan import ColumnPlan
 from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, AnalysisHistory, legacy_record
 from fabric_fl.learning.errors import DataError
@@ -25,7 +25,7 @@ from fabric_fl.ledger.display_names import listed
 from fabric_fl.notices import Notice
 from fabric_fl.tasks.taskgroup import BENEFIT, COLUMNS, EVALUATION, has_rounded_counts
 from fl_chaincode.records import RUNNING, Masking, Reveal, Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_strings, read_cache, write_json
 
 _NAMED = 5  # A message names at most so many tasks.
 
@@ -76,9 +76,10 @@ def _forgotten(context: JobContext) -> dict[str, list[str]]:
     unknown = joined and joined - history.known_tasks()
     if not unknown:
         return {}
-    file, stored = context.private / FORGOTTEN_FILE, {}
-    with suppress(OSError, ValueError):  # The file only saves queries.
-        stored = json.loads(file.read_bytes())
+    file = context.private / FORGOTTEN_FILE  # It only saves queries.
+    stored: dict[str, list[str]] = read_cache(
+        file, lambda tasks: {name: json_strings(columns) for name, columns in tasks.items()}, {}
+    )
     forgotten = {name: stored[name] for name in unknown if name in stored}
     harmless = []
     for name in unknown - forgotten.keys():
@@ -92,7 +93,7 @@ def _forgotten(context: JobContext) -> dict[str, list[str]]:
             forgotten[name] = _columns(task)
     history.mark_known(*harmless)
     if forgotten != stored:
-        write_atomically(file, json.dumps(forgotten), mode=PRIVATE)
+        write_json(file, forgotten)
     # Another job of this folder may have sent its first totals meanwhile.
     return {name: forgotten[name] for name in sorted(forgotten.keys() - history.known_tasks())}
 
@@ -100,6 +101,8 @@ def _forgotten(context: JobContext) -> dict[str, list[str]]:
 def _is_known_from_earlier_release(context: JobContext, task: Task) -> bool:
     """Return whether the folder has what a release without `note_sending` has stored of a task."""
     private = context.private
+    if task.model.kind == COLUMNS:  # If the organisation has filled a column, the task is in its history.
+        return has_added_nothing(private, task.id)
     if _is_analysis(task) and task.crossing is None:
         return legacy_record(private, task.model.architecture, task.data).exists()
     if not (private / task.id).is_dir():

@@ -6,7 +6,6 @@ private folder while all its steps fail.
 
 from __future__ import annotations
 
-import json
 import math
 import time
 from collections.abc import Callable
@@ -22,7 +21,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import Standstill, WithoutUpdate, waits
 from fabric_fl.tasks.taskgroup import follows_result, name_of
 from fl_chaincode.records import Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 
 LASTING_S = 60.0
 """Seconds after which failing steps are reported, unless the task's `patience_s` is shorter. A restart takes less."""
@@ -60,7 +59,7 @@ class ObstacleNote:
         if now - self._since >= self._lasting_s:
             self._written = self._written or (error.message, error.remedy)
             with suppress(OSError):  # The job reports a full disk when it needs to write.
-                write_atomically(self._file, json.dumps([*self._written, expiry]), mode=PRIVATE)
+                write_json(self._file, [*self._written, expiry])
 
     def clear(self) -> None:
         """Note that a step has succeeded."""
@@ -81,12 +80,16 @@ def holdup(status: TaskStatus, msp_id: str, private: Path) -> Problem | None:
     holding = f"{job} holds up round {status.round.number}, because it"
     if any(isinstance(wait, WithoutUpdate) and msp_id in wait.organisations for wait in waits(status)):
         return f"{holding} has lost its masking key, or has no examples", "Its log says what to do."
-    with suppress(OSError, ValueError, TypeError):
-        message, remedy, expiry = json.loads((private / status.task.id / _FILE).read_text(encoding="utf-8"))
-        if time.time() < expiry:
-            subject = holding if _awaited_steps(status, msp_id) else job
-            return f"{subject} cannot get on: {message}", f"{remedy} The job then continues automatically.".lstrip()
-    return None
+    if (problem := read_cache(private / status.task.id / _FILE, _unless_expired, None)) is None:
+        return None
+    message, remedy = problem
+    subject = holding if _awaited_steps(status, msp_id) else job
+    return f"{subject} cannot get on: {message}", f"{remedy} The job then continues automatically.".lstrip()
+
+
+def _unless_expired(stored: tuple[str, str, float]) -> Problem | None:
+    message, remedy, expiry = stored
+    return (message, remedy) if time.time() < expiry else None
 
 
 class OverdueWatch:

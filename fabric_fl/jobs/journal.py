@@ -16,13 +16,12 @@ Layout, below the organisation's private folder::
     <task>/<round, eight digits>/model.safetensors    what this organisation computed, until it is committed
     <task>/<round, eight digits>/state.safetensors    and the server step's state
 
-<task>/job.lock, job.guard and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/horizon.json
+<task>/job.lock, job.guard and job.json are the job's lock; see lock.py. With `keep: horizon`, <task>/expired.json
 records which rounds' folders have been deleted; see retention.py.
 """
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import secrets
@@ -32,12 +31,13 @@ from contextlib import contextmanager
 from dataclasses import asdict, dataclass, field
 from functools import cached_property
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from fabric_fl.aggregation import MaskedBlob, MaskedUpdateBlob, UpdateBlob, write
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, sync, write_atomically
+from hlf.osutil.atomic_write import sync
+from hlf.osutil.json_files import json_object, read_cache, read_json, write_json
 from hlf.osutil.portability import lock
 
 __all__ = [
@@ -58,8 +58,10 @@ MODEL, STATE = "model.safetensors", "state.safetensors"
 _PUBLISHED = "masked.safetensors"
 _MASKING = "masking.json"
 _RELATIVE = "relative-scores.json"
-_HORIZON = "horizon.json"
+_EXPIRED = "expired.json"
+_HORIZON = "horizon.json"  # Up to 0.7.0, this had the same progress. 0.6.0 also expects the best model in it.
 _KEPT = "kept.json"  # Only released programs still use it; see kept_models.py.
+_Entry = TypeVar("_Entry")
 
 
 class JournalError(FabricFLError):
@@ -209,8 +211,7 @@ class Journal:
 
     def update(self, round_number: int) -> UpdateEntry | None:
         """Return the digest, size and nonce recorded for this organisation's update in a round, or None."""
-        fields = _read_json_object(self._round_folder_path(round_number) / "update.json")
-        return None if fields is None else UpdateEntry(**fields)
+        return _read_entry(self._round_folder_path(round_number) / "update.json", UpdateEntry)
 
     def record_update(
         self, round_number: int, base: str, blob: UpdateBlob | MaskedBlob | MaskedUpdateBlob, opened: str = ""
@@ -244,12 +245,7 @@ class Journal:
 
     def masking(self) -> MaskingEntry | None:
         """Return this organisation's key, weight and group for secure aggregation; None if this folder has none."""
-        fields = _read_json_object(self.masking_path)
-        if fields is None:
-            return None
-        members = {name: Member(**member) for name, member in fields.pop("members").items()}
-        accepted = tuple(fields.pop("accepted", ()))
-        return MaskingEntry(**fields, members=members, accepted=accepted)
+        return read_json(self.masking_path, _masking_entry, missing=None, error=JournalError)
 
     def record_masking(self, entry: MaskingEntry) -> None:
         """Store the masking key and weight durably, in a file that only its owner can read."""
@@ -284,8 +280,8 @@ class Journal:
         if self._masked is None or base is None:  # A search in every round would slow a long task down.
             self._masked = set(self._folder.glob(f"*/{_PUBLISHED}"))
         for path in tuple(self._masked):
-            fields = _read_json_object(path.with_name("update.json"))
-            if base is None or fields is None or fields["base"] != base:
+            entry = None if base is None else _read_entry(path.with_name("update.json"), UpdateEntry)
+            if entry is None or entry.base != base:
                 with writing(path):
                     path.unlink(missing_ok=True)
                 self._masked.remove(path)
@@ -301,8 +297,7 @@ class Journal:
 
         `attempt` numbers the tries at aggregating the round, which is repeated if too few validators got some updates.
         """
-        fields = _read_json_object(self._round_folder_path(round_number) / f"scores-{attempt}.json")
-        return None if fields is None else ScoreEntry(**fields)
+        return _read_entry(self._round_folder_path(round_number) / f"scores-{attempt}.json", ScoreEntry)
 
     def record_scores(self, round_number: int, attempt: int, entry: ScoreEntry) -> None:
         """Record scores and their nonce; they are on the disk when this returns."""
@@ -321,15 +316,18 @@ class Journal:
 
     def retention_progress(self) -> dict[str, Any] | None:
         """Return the stored progress of deleting old rounds' files; None if none is stored."""
-        return _read_json_object(self._folder / _HORIZON)
+        progress = read_cache(self._folder / _EXPIRED, json_object, None)
+        return read_cache(self._folder / _HORIZON, json_object, None) if progress is None else progress
 
     def record_retention_progress(self, fields: dict[str, Any]) -> None:
         """Store how far the deletion of old rounds' files has got, so that a restarted job can resume it."""
-        _write_json_object(self._folder / _HORIZON, fields)
+        _write_json_object(self._folder / _EXPIRED, fields)
+        with writing(self._folder):  # Without this file, an earlier release examines all rounds again.
+            (self._folder / _HORIZON).unlink(missing_ok=True)
 
     def kept_models(self) -> dict[str, Any] | None:
         """Return the stored list of the models that the task keeps after its end; None if none is stored."""
-        return _read_json_object(self._folder / _KEPT)
+        return read_json(self._folder / _KEPT, json_object, missing=None, error=JournalError)
 
     def record_kept_models(self, fields: dict[str, Any]) -> None:
         """Store the list of the models that the task keeps after its end."""
@@ -357,31 +355,24 @@ class Journal:
     record_passed = record_retention_progress  # Released programs use this name.
 
 
-def _read_json_object(path: Path) -> dict[str, Any] | None:
-    """Return the JSON object in a journal file; None if the file is missing. Raise JournalError if it is damaged."""
-    try:
-        text = path.read_text()
-    except FileNotFoundError:
-        return None
-    except OSError as error:
-        raise JournalError(f"{path} cannot be read: {error.strerror}") from error
-    try:
-        fields = json.loads(text)
-    except ValueError:
-        fields = None
-    if not isinstance(fields, dict):
-        remedy = "Restore this file from a backup."
-        if path.name not in (_MASKING, _HORIZON):  # Deleting these files' folder would lose the masking key.
-            remedy += (
-                f" Without a backup, delete the folder {path.parent}: the others continue without that round's work."
-            )
-        raise JournalError(f"{path} does not hold a JSON object", remedy=remedy)
-    return fields
+def _read_entry(path: Path, kind: type[_Entry]) -> _Entry | None:
+    """Return the entry in a file of a round; None if the file is missing."""
+    remedy = (
+        f"Restore this file from a backup. Without a backup, delete the folder {path.parent}: the others continue "
+        "without that round's work."
+    )
+    return read_json(path, lambda fields: kind(**fields), missing=None, error=JournalError, remedy=remedy)
+
+
+def _masking_entry(fields: dict[str, Any]) -> MaskingEntry:
+    members = {name: Member(**member) for name, member in fields.pop("members").items()}
+    accepted = tuple(fields.pop("accepted", ()))
+    return MaskingEntry(**fields, members=members, accepted=accepted)
 
 
 def _write_json_object(path: Path, fields: dict[str, Any]) -> None:
     with writing(path):
-        write_atomically(path, json.dumps(fields, sort_keys=True), mode=PRIVATE, durable=True)
+        write_json(path, fields, durable=True, sort_keys=True)
 
 
 def make_folder(folder: Path) -> None:

@@ -9,12 +9,12 @@ changes only when it is freed, so the private folder has a record of it, and lat
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.jobs.journal import make_folder, tasks_with_folders, writing
@@ -25,7 +25,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.best_model import best_by_each_metric
 from fabric_fl.tasks.taskgroup import EVALUATION
 from fl_chaincode.records import RUNNING, Head, Model, Settlement, Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_strings, read_cache, write_json
 
 _FOLDER = ".kept"
 """The folder with a record of each ended task, in the private folder. No task can have this name as its ID."""
@@ -51,16 +51,19 @@ class KeptRecord:
     def read(cls, private: Path, task: str) -> Self | None:
         """Return a task's record; None if it has none, or a damaged one."""
         for folder in (_FOLDER, _EARLIER_FOLDER):
-            with suppress(OSError, ValueError, KeyError, TypeError):
-                fields = json.loads((private / folder / f"{task}.json").read_bytes())
-                return cls(fields["model"], list(fields["kept"]), folder == _EARLIER_FOLDER or fields["is_freed"])
+            if record := read_cache(private / folder / f"{task}.json", partial(cls._from_json, folder), None):
+                return record
         return None
+
+    @classmethod
+    def _from_json(cls, folder: str, fields: Any) -> Self:
+        return cls(fields["model"], json_strings(fields["kept"]), folder == _EARLIER_FOLDER or fields["is_freed"])
 
     def write(self, private: Path, task: str) -> None:
         """Store this as a task's record."""
         make_folder(private / _FOLDER)
         with writing(file := private / _FOLDER / f"{task}.json"):
-            write_atomically(file, json.dumps(asdict(self)), mode=PRIVATE)
+            write_json(file, asdict(self))
 
 
 class NeededModels:

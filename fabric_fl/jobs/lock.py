@@ -11,7 +11,6 @@ for a job, because each takes the job lock for a moment.
 from __future__ import annotations
 
 import datetime
-import json
 import logging
 import os
 import socket
@@ -28,7 +27,7 @@ from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.journal import make_folder, writing
 from fabric_fl.notices import warn
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 from hlf.osutil.polling import poll_until
 
 logger = logging.getLogger(__name__)
@@ -193,12 +192,11 @@ def _try_to_become_owner(owned: ExitStack, folder: Path, task: str) -> bool:
         now = datetime.datetime.now(datetime.UTC)
         job = LockOwner(os.getpid(), socket.gethostname(), f"{now:%Y-%m-%d %H:%M}")
         with writing(folder / _RECORD):
-            write_atomically(folder / _RECORD, json.dumps(asdict(job)), mode=PRIVATE)
+            write_json(folder / _RECORD, asdict(job))
         owned.push(opened.pop_all())
     return True
 
 
 def _read_lock_owner(folder: Path) -> LockOwner:
-    with suppress(OSError, ValueError, TypeError):
-        return LockOwner(**json.loads((folder / _RECORD).read_text(encoding="utf-8")))
-    return LockOwner(0, "an unknown machine", "an unknown time")
+    unknown = LockOwner(0, "an unknown machine", "an unknown time")
+    return read_cache(folder / _RECORD, lambda fields: LockOwner(**fields), unknown)

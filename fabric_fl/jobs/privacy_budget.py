@@ -8,7 +8,6 @@ ledger that shows less.
 from __future__ import annotations
 
 import hashlib
-import json
 import logging
 import os
 from collections.abc import Iterable, Iterator, Sequence
@@ -28,6 +27,7 @@ from fl_chaincode.governance import privacy_accountant
 from fl_chaincode.records import Budget
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 from hlf.profile import ConnectionProfile
 
 logger = logging.getLogger(__name__)
@@ -88,15 +88,11 @@ class SpentFile:
         Raises:
             SpentError: The file cannot be read.
         """
-        try:
-            return _parse_spent_file(json.loads(self.path.read_text(encoding="utf-8")))
-        except FileNotFoundError:
-            return {}
-        except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
-            raise SpentError(
-                f"{self.path}, which records the spent privacy budgets, cannot be read: {error}",
-                remedy="Restore a copy of it. If you have none, remove the file: you are then asked what was spent.",
-            ) from error
+        remedy = (
+            "It records the spent privacy budgets. Restore a copy of it. If you have none, remove the file: you are "
+            "then asked what was spent."
+        )
+        return read_json(self.path, _parse_spent_file, missing={}, error=SpentError, remedy=remedy)
 
     def keep(self, spent: dict[str, Spent]) -> None:
         """Record the spent privacy budget of each purpose durably. A recorded amount never decreases.
@@ -111,7 +107,7 @@ class SpentFile:
                 kept = known | {purpose: _elementwise_max(known.get(purpose), new) for purpose, new in spent.items()}
                 if kept != known:
                     record = {"schema": _SCHEMA, "spent": kept}
-                    write_atomically(self.path, json.dumps(record, sort_keys=True), mode=PRIVATE, durable=True)
+                    write_json(self.path, record, durable=True, sort_keys=True)
         except OSError as error:
             problem = f"{self.path} cannot be written: {error.strerror}"
             remedy = "Set `spent` in participant.json to a file that can be written."

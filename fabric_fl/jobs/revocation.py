@@ -6,9 +6,7 @@ of its data with the revoked declarations.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable
-from contextlib import suppress
 from numbers import Real
 
 from fabric_fl._command_text import command_line
@@ -19,7 +17,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.notices import Notice
 from fl_chaincode.records import RUNNING, Declaration
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_strings, read_json, write_json
 
 _FILE = "data-digests.json"
 _RESTART = (
@@ -41,7 +39,7 @@ class RevocationCheck:
         context, purpose = self._context, self._context.task.purpose
         if not self._has_data:
             return
-        self._identity.hash_if_declared()
+        self._identity.hash_files_if_declared()
         if purpose is not None and purpose not in self._identity.assumed:
             newest = context.ledger.newest_declaration(context.msp_id, purpose)
             self._identity.assumed[purpose] = () if newest is None or newest.revoked else (newest.digest,)
@@ -61,13 +59,12 @@ class RevocationCheck:
     def require_unrevoked(self, *, is_holdout_only: bool = False) -> None:
         """Raise DataError if the job's data are revoked, and notify the user if it cannot be told whether they are."""
         task, identity = self._context.task, self._identity
-        if not (self._has_data and (identity.hash_if_declared() or task.purpose or identity.has_declarations)):
+        if not (self._has_data and (identity.hash_files_if_declared() or task.purpose or identity.has_declarations)):
             return
         if (revoked := self._first_revoked()) is None:
             return
-        data, holdout = identity.digests
         if not is_holdout_only:
-            if not self._is_validly_declared(data, "this job's data are those of", _RESTART):
+            if not self._is_validly_declared(identity.data_digests, "this job's data are those of", _RESTART):
                 self._is_validly_declared(
                     identity.assumed.get(task.purpose or "", ()), "this job began under", _RESTART
                 )
@@ -77,18 +74,19 @@ class RevocationCheck:
                 )
             remedy = f"An analysis cannot change its records. Ask the creator to run `fabric-fl task cancel {task.id}`."
             self._is_validly_declared(self._first_digests(), f"{task.id} began with the data of", remedy)
-        self._is_validly_declared(holdout, "this job's held-out records are those of", _RESTART)
+        self._is_validly_declared(identity.holdout_digests, "this job's held-out records are those of", _RESTART)
 
     def remember_first_data(self) -> None:
         """Store the digests of an analysis's data, because a job with other data would continue with a stored copy."""
-        is_analysis = kind_of(self._context.task.model.kind).results
-        if is_analysis and self._identity.hash_if_declared() and not self._file.exists():
-            write_atomically(self._file, json.dumps(self._identity.digests[0]), mode=PRIVATE, durable=True)
+        identity = self._identity
+        if not kind_of(self._context.task.model.kind).results or self._file.exists():
+            return
+        if identity.hash_files_if_declared() and identity.may_match(self._declarations("")):
+            write_json(self._file, identity.data_digests, durable=True)
 
     def _first_digests(self) -> list[str]:
-        with suppress(FileNotFoundError):
-            return list(json.loads(self._file.read_bytes()))
-        return []
+        remedy = "It shows whether the task began with revoked data. Restore it from a backup, or cancel the task."
+        return read_json(self._file, json_strings, missing=[], remedy=remedy)
 
     def _is_validly_declared(self, digests: Iterable[str], subject: str, remedy: str) -> bool:
         """Return whether a declaration has one of the digests; raise DataError if a purpose's newest one is revoked."""

@@ -20,7 +20,7 @@ from fabric_fl.notices import Notice, Notify
 from fabric_fl.reporting.problems import TaskProblem
 from fabric_fl.tasks.taskfields import DEFAULT_RULE
 from fl_chaincode.records import Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_object, read_cache, write_json
 
 _ROUNDS = 3
 """So many shortened updates in a row are a problem. The first updates of a sound task can be long, too."""
@@ -44,7 +44,7 @@ class ShortenedUpdates:
         largest = max(float(np.abs(array).max(initial=0)) for array in delta.arrays())
         sizes = self._sizes() | {str(number): (largest, _length(delta.arrays()))}
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_atomically(self._path, json.dumps(sizes), mode=PRIVATE)
+        write_json(self._path, sizes)
         if not is_known and (problem := self.problem()):
             notify(Notice("FL-WARN-SHORTENED", f"{self._task.id}: {problem}"))
 
@@ -85,10 +85,7 @@ class ShortenedUpdates:
 
     def _sizes(self) -> dict[str, tuple[float, float]]:
         """Return the largest change and the length of each shortened update, by its model's number."""
-        try:
-            return dict(json.loads(self._path.read_text()))
-        except (FileNotFoundError, ValueError):
-            return {}
+        return read_cache(self._path, json_object, {})
 
 
 def _length(arrays: Iterable[Array]) -> float:

@@ -10,7 +10,6 @@ The standing participant (`jobs/standing`) restarts its jobs with the same `Back
 from __future__ import annotations
 
 import datetime
-import json
 import logging
 import os
 import signal
@@ -30,7 +29,8 @@ from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.exit_status import ExitStatus, clear_exit_status, read_exit_status
 from fabric_fl.jobs.journal import TASK_ID
 from fabric_fl.jobs.lock import LockOwner, is_job_running, running_job
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.atomic_write import PRIVATE
+from hlf.osutil.json_files import read_cache, write_json
 
 logger = logging.getLogger(__name__)
 
@@ -145,7 +145,7 @@ class JobStore:
             folder.mkdir(mode=0o700, exist_ok=True)
         if reading is not None:
             options = self._job_file(task).with_suffix(".reading").absolute()
-            write_atomically(options, json.dumps(asdict(reading), ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_json(options, asdict(reading), durable=True, ensure_ascii=False)
             words = [*words, "--reading", str(options)]
         now = datetime.datetime.now(datetime.UTC)
         desired = DesiredJob(task, tuple(words), person, f"{now:%Y-%m-%d %H:%M}", file)
@@ -173,9 +173,7 @@ class JobStore:
 
     def desired_job(self, task: str) -> DesiredJob | None:
         """Return the stored request that a training job should run for this task; None if there is none."""
-        with suppress(OSError, ValueError, TypeError):
-            return DesiredJob(**json.loads(self._job_file(task).read_text(encoding="utf-8")))
-        return None
+        return read_cache(self._job_file(task), lambda fields: DesiredJob(**fields), None)
 
     def desired_jobs(self) -> list[DesiredJob]:
         """Return the stored requests for all training jobs that should run, ordered by task ID."""
@@ -218,8 +216,7 @@ class JobStore:
             self._save_desired_job(replace(now, processes=(*now.processes[-_KEPT_PIDS:], process)))
 
     def _save_desired_job(self, desired: DesiredJob) -> None:
-        text = json.dumps(asdict(desired), ensure_ascii=False)
-        write_atomically(self._job_file(desired.task), text, mode=PRIVATE, durable=True)
+        write_json(self._job_file(desired.task), asdict(desired), durable=True, ensure_ascii=False)
 
     def _job_file(self, task: str) -> Path:
         if not TASK_ID.fullmatch(task):

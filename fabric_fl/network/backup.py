@@ -10,7 +10,6 @@ from __future__ import annotations
 import dataclasses
 import datetime
 import hashlib
-import json
 import os
 import shutil
 import sqlite3
@@ -31,11 +30,13 @@ from fabric_fl.network.plan import Plan, load
 from fabric_fl.network.readiness import wait_for_own_peers
 from fabric_fl.network.runner import runner_of
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import json_object, read_cache, read_json, write_json
 from hlf.profile import ParticipantFile, ProfileError
 
 TABLE_COPIES = "studies/*/*.table"
 """A private folder's copies of tables. No backup has them, because a patient could not be erased there."""
+ACCEPT_DAMAGE = "To restore the rest, add --accept-damage to `network restore`."
 _SCHEMA = 1
 _RECORD, _LIST = "backup.json", "files.json"
 _FIELDS = {"made": str, "network": str, "height": int, "has_orderers": bool}
@@ -78,27 +79,23 @@ class Backup:
         return self.folder / "consortium.yaml"
 
     @classmethod
-    def find(cls, folder: Path) -> Self | None:
+    def find(cls, folder: Path, *, accept_damage: bool = False) -> Self | None:
         """Return the complete backup in a folder, or None.
+
+        Args:
+            folder: The folder that `back_up` was given.
+            accept_damage: Whether to work out from the other files what a damaged backup.json said.
 
         Raises:
             BackupError: Its backup.json cannot be read, is damaged, or is of a later release.
         """
-        for path in (folder / name / _RECORD for name in (_CURRENT, _PREVIOUS)):
-            try:
-                record = json.loads(path.read_text())
-                if record.pop("schema") != _SCHEMA:
-                    raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
-                _check_fields(record)
-            except (FileNotFoundError, NotADirectoryError):
+        remedy = f"Name another backup folder. {ACCEPT_DAMAGE}"
+        for place in (folder / _CURRENT, folder / _PREVIOUS):
+            if not _may_hold_backup(place):
                 continue
-            except OSError as error:
-                raise BackupError(
-                    f"the backup cannot be read: {error}", remedy="Check its disk and its owner."
-                ) from error
-            except (ValueError, KeyError, TypeError, AttributeError) as error:
-                raise BackupError(f"{shown(path)} is damaged", remedy="Name another backup folder.") from error
-            return cls(path.parent, **record)
+            if accept_damage:
+                return cls(place, **read_cache(place / _RECORD, _checked_fields, None) or _inferred_fields(place))
+            return cls(place, **read_json(place / _RECORD, _checked_fields, error=BackupError, remedy=remedy))
         return None
 
     def save(self) -> None:
@@ -106,22 +103,26 @@ class Backup:
         paths = sorted(path for path in self.folder.rglob("*") if path.is_symlink() or path.is_file())
         names = (path.relative_to(self.folder).as_posix() for path in paths)
         digests = {name: _digest(self.folder / name) for name in names if name not in (_RECORD, _LIST)}
-        write_atomically(self.folder / _LIST, json.dumps(digests, indent=0) + "\n")
+        write_json(self.folder / _LIST, digests, mode=READABLE, indent=0)
         record = {name: getattr(self, name) for name in _FIELDS}
-        write_atomically(self.folder / _RECORD, json.dumps({"schema": _SCHEMA, **record}, indent=2) + "\n")
+        write_json(self.folder / _RECORD, {"schema": _SCHEMA, **record}, mode=READABLE, indent=2)
+
+    def is_of(self, home: Home) -> bool:
+        """Return whether a folder, which may be damaged, shares a root certificate or a key of this site's own."""
+        patterns = ("*/msp/cacerts/*", "*/msp/keystore/*")
+        names = (name for pattern in patterns for name in names_in(pattern, self.home.root))
+        return any(is_same_content(home.root / name, self.home.root / name) for name in names)
+
+    def digests(self) -> dict[str, str]:
+        """Return each file's digest by its name; nothing if the list is missing or damaged."""
+        return read_cache(self.folder / _LIST, json_object, {})
 
     def damaged_files(self) -> list[str]:
         """Return the names of the listed files that are missing or have changed, or that of an unreadable list."""
-        try:
-            digests = dict(json.loads((self.folder / _LIST).read_bytes())) if self.has_list else {}
-        except (OSError, ValueError, TypeError):
+        digests = self.digests()
+        if self.has_list and not digests:
             return [_LIST]
-        intact = set()
-        for name, digest in digests.items():
-            with suppress(OSError):
-                if _digest(self.folder / name) == digest:
-                    intact.add(name)
-        return sorted(digests.keys() - intact)
+        return sorted(name for name, digest in digests.items() if file_digest(self.folder / name) != digest)
 
 
 def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None) -> Backup:
@@ -137,7 +138,7 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
     if plan.memory:
         raise BackupError("this network keeps its ledger in memory", remedy="Start one without --memory.")
     identity, own = network_digest(place, plan), _own_nodes(place, plan)
-    has_orderers = 2 * len(own.orderers) > len(plan.consortium.ordering)
+    has_orderers = _has_most_orderers(own, plan)
     with place.locked():
         earlier = _earlier_backup(folder, place, identity)
         if earlier is not None and earlier.damaged_files():  # A shared file would pass its damage on.
@@ -179,6 +180,23 @@ def network_digest(home: Home, plan: Plan) -> str:
     return hashlib.sha256(b"".join(path.read_bytes() for path in sorted(folder.glob("cacerts/*")))).hexdigest()
 
 
+def file_digest(path: Path) -> str | None:
+    """Return the digest that a backup's list has for a file; None if the file cannot be read."""
+    with suppress(OSError):
+        return _digest(path)
+    return None
+
+
+def is_same_content(first: Path, second: Path) -> bool:
+    """Return whether two files have the same bytes, or neither can be read."""
+    return file_digest(first) == file_digest(second)
+
+
+def names_in(pattern: str, *folders: Path) -> list[Path]:
+    """Return the relative paths that match a pattern in any of the folders, sorted."""
+    return sorted({file.relative_to(folder) for folder in folders for file in folder.glob(pattern)})
+
+
 def _digest(path: Path) -> str:
     """Return the SHA-256 of a file's content, or of the path to which a symbolic link points."""
     if path.is_symlink():
@@ -187,10 +205,32 @@ def _digest(path: Path) -> str:
         return hashlib.file_digest(file, "sha256").hexdigest()
 
 
-def _check_fields(record: dict[str, Any]) -> None:
+def _may_hold_backup(folder: Path) -> bool:
+    try:
+        return any((folder / name).exists() for name in (_RECORD, _LIST))
+    except OSError:  # Reading its record then names the cause.
+        return True
+
+
+def _checked_fields(record: dict[str, Any]) -> dict[str, Any]:
+    if record.pop("schema") != _SCHEMA:
+        raise BackupError("a later release made this backup", remedy="Install that release of fabric-fl.")
     if {name: type(value) for name, value in record.items()} != _FIELDS:
         raise TypeError(record)
     datetime.datetime.fromisoformat(record["made"])
+    return record
+
+
+def _inferred_fields(folder: Path) -> dict[str, Any]:
+    home = Home(folder / "network")
+    plan = load(home)
+    made = datetime.datetime.fromtimestamp(home.root.stat().st_mtime, datetime.UTC)
+    return {
+        "made": made.isoformat(timespec="seconds"),
+        "network": network_digest(home, plan),
+        "height": 0,
+        "has_orderers": _has_most_orderers(_own_nodes(home, plan), plan),
+    }
 
 
 def _earlier_backup(folder: Path, home: Home, identity: str) -> Backup | None:
@@ -205,6 +245,10 @@ def _earlier_backup(folder: Path, home: Home, identity: str) -> Backup | None:
     if earlier is None and (folder.is_file() or names):
         raise BackupError(f"{shown(folder)} holds other files than a backup", remedy=remedy)
     return earlier
+
+
+def _has_most_orderers(own: Topology, plan: Plan) -> bool:
+    return 2 * len(own.orderers) > len(plan.consortium.ordering)
 
 
 def _own_nodes(home: Home, plan: Plan) -> Topology:

@@ -22,6 +22,7 @@ from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
 from fl_chaincode.release import rules_digest, version_in
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json
 
 DEVNET = "devnet"
 _CONFIG = "devnet.json"
@@ -128,18 +129,18 @@ def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definit
 
 def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
     """Return the chaincode definitions, by name, that devnet.json recorded when devnet last started; {} if none."""
+
+    def parse(config: Any) -> dict[str, Definition]:
+        members = tuple(organisation["msp_id"] for organisation in config["organisations"])
+        changed = plan.consortium.endorsement in _POLICIES_NAMING_MEMBERS and members != plan.consortium.msp_ids
+        return {
+            chaincode["name"]: Definition(chaincode.get("id", ""), chaincode["sequence"], changed)
+            for chaincode in config["chaincodes"]
+        }
+
     if not (plan.memory or (home.root / _STATE).exists()):
         return {}
-    try:
-        config = json.loads((home.root / _CONFIG).read_text())
-    except FileNotFoundError:
-        return {}
-    members = tuple(organisation["msp_id"] for organisation in config["organisations"])
-    changed = plan.consortium.endorsement in _POLICIES_NAMING_MEMBERS and members != plan.consortium.msp_ids
-    return {
-        chaincode["name"]: Definition(chaincode.get("id", ""), chaincode["sequence"], changed)
-        for chaincode in config["chaincodes"]
-    }
+    return read_json(home.root / _CONFIG, parse, missing={})
 
 
 def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, Definition] = _NONE) -> dict[str, Any]:

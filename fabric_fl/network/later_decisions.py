@@ -1,122 +1,75 @@
-"""Keep what an organisation has refused, erased and analysed since a backup, from the folder that a restore sets aside.
+"""Keep what an organisation has refused and deleted since a backup, from the folder that a restore sets aside.
 
-That folder may be damaged, so nothing is taken from it that permits more: no approval, colleague or rule.
+That folder may be damaged. So nothing is taken from it that permits more, such as an approval, a colleague or a rule,
+and a file that it lacks is no decision.
 """
 
 from __future__ import annotations
 
-import filecmp
-import json
 import shutil
-import zipfile
 from collections import Counter
 from collections.abc import Iterator
+from operator import itemgetter
 from pathlib import Path
 
-from fabric_fl.jobs.approval_policy import APPROVALS_FOLDER
-from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE
-from fabric_fl.learning.privacy.keys import DECLARING_KEY
-from fabric_fl.network.backup import TABLE_COPIES
+from fabric_fl.jobs.approval_policy import APPROVALS_FOLDER, DECISIONS, decision_files, next_decision_file
+from fabric_fl.network.backup import is_same_content, names_in
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 
-_HISTORY = (
-    *("studies/*.json", "studies/*/[0-9]*.npz", "studies/*/*.known", "counts/*.json"),
-    *("*/totals.json", "*/data-digests.json", ".holdouts", ".equal-records*"),
-)
-"""The files of a private folder that say which records were used, and which were held out."""
-_HISTORY_KEY = "studies/key"
-_DECISIONS = "[0-9]*.json"
 _TABLES = "desk/files"
+_DELETED_TABLES = "desk/deleted-tables"
 _SETTINGS = ("participant.json", "assignments.yaml", "desk/people.json", "desk/parts/*.json", "devices/*.sqlite")
 
 
-def keep_history(newer: Path, restored: Path, backup_time: float) -> bool:
-    """Copy a private folder's newer history, with its erasures, to the restored one; return whether it was intact.
-
-    The folder may also be older than the backup. A backup that was copied may have lost the times of its files.
-    """
-    is_intact = newer.is_dir()
-    for key in (DECLARING_KEY, _HISTORY_KEY):
-        if (newer / key).exists() and not (restored / key).exists():
-            is_intact &= _copy_if_readable(newer / key, restored / key)
-    if not _is_same(newer / _HISTORY_KEY, restored / _HISTORY_KEY):
-        return False  # Hashes under two keys cannot be compared.
-    for name in _names(newer, *_HISTORY):
-        source, target = newer / name, restored / name
-        if not target.exists() or source.stat().st_mtime > min(target.stat().st_mtime, backup_time):
-            is_intact &= _copy_if_readable(source, target)
-    for name in _names(newer, TABLE_COPIES):
-        record = name.with_suffix(".npz")
-        if _is_same(newer / record, restored / record):  # Otherwise the copy may be from before an erasure.
-            is_intact &= _copy_if_readable(newer / name, restored / name)
-    compared = (Path(DECLARING_KEY), Path(FORGOTTEN_FILE), *_names(restored, *_HISTORY))
-    return is_intact and all(_is_same(newer / name, restored / name) for name in compared)
+def is_decision(file: Path) -> bool:
+    """Return whether a path is that of an approval, a refusal or a withdrawal."""
+    return file.match(f"{APPROVALS_FOLDER}/*/{DECISIONS}")
 
 
-def keep_refusals(newer: Path, restored: Path) -> bool:
-    """Add the newer refusals and withdrawals to the restored decisions; return whether all were intact."""
-    newer, restored = newer / APPROVALS_FOLDER, restored / APPROVALS_FOLDER
-    is_intact = all((newer / name).exists() for name in _names(restored, f"*/{_DECISIONS}"))
-    for task in sorted({name.parent for name in _names(newer, f"*/{_DECISIONS}")}):
-        known = Counter(file.read_bytes() for file in (restored / task).glob(_DECISIONS))
-        number = known.total()
-        for file in sorted((newer / task).glob(_DECISIONS)):
-            try:
-                decision = json.loads(content := file.read_bytes())
-                is_refusal, request = decision["what"] != "approved", decision["asked"]
-            except (OSError, ValueError, KeyError, TypeError):
-                is_intact = False
+def keep_refusals(newer: Path, restored: Path) -> Iterator[Path]:
+    """Add the newer refusals and withdrawals to the restored decisions; yield the files that are lost or damaged."""
+    names = names_in(f"{APPROVALS_FOLDER}/*/{DECISIONS}", newer, restored)
+    yield from (newer / name for name in names if not (newer / name).exists())
+    for task in sorted({name.parent for name in names}):
+        backed_up = {file.name: file.read_bytes() for file in decision_files(restored / task)}
+        known = Counter(backed_up.values())
+        for file in decision_files(newer / task):
+            decision = read_cache(file, itemgetter("what", "asked"), None)
+            if decision is None:
+                yield file
+                if file.name not in backed_up:  # It may be a withdrawal, so it must go on stopping the task's job.
+                    _add_decision(restored / task, b"")
                 continue
+            what, request = decision
+            content = file.read_bytes()
             known[content] -= 1
-            if is_refusal and known[content] < 0:
-                number += 1
-                make_private(restored / task)
-                write_atomically(restored / task / f"{number:06}.json", content, mode=PRIVATE)
-                write_atomically(restored / task / "asked.json", json.dumps(request), mode=PRIVATE)
-    return is_intact
+            if what != "approved" and known[content] < 0:
+                _add_decision(restored / task, content)
+                write_json(restored / task / "asked.json", request)
 
 
-def keep_tables_deleted(newer: Path, restored: Path) -> bool:
-    """Delete the restored tables that were since deleted in the web interface; return False if that is not known."""
-    tables = [folder for folder in (restored / _TABLES).glob("*") if folder.is_dir()]
-    if tables and not (newer / _TABLES).is_dir():
-        return False
-    for folder in tables:
-        if not (newer / _TABLES / folder.name).exists():
-            shutil.rmtree(folder)
-    return True
+def keep_tables_deleted(newer: Path, restored: Path) -> list[str]:
+    """Delete the restored tables that were since deleted in the web interface; return the names of the lost ones."""
+    for mark in names_in(f"{_DELETED_TABLES}/*", newer):
+        make_private((restored / mark).parent)
+        (restored / mark).touch(PRIVATE)
+    lost = []
+    for table in names_in(f"{_TABLES}/[!.]*", restored):
+        if (restored / _DELETED_TABLES / table.name).exists():
+            shutil.rmtree(restored / table)
+        elif not (newer / table).exists():
+            lost.append(str(read_cache(restored / table / "about.json", itemgetter("name"), table)))
+    return lost
 
 
 def changed_settings(newer: Path, restored: Path) -> list[str]:
     """Return an organisation's files of rules, colleagues, jobs and devices that differ from the backup's."""
-    names = {*_names(newer, *_SETTINGS), *_names(restored, *_SETTINGS)}
-    return sorted(str(name) for name in names if not _is_same(newer / name, restored / name))
+    names = (name for pattern in _SETTINGS for name in names_in(pattern, newer, restored))
+    return sorted(str(name) for name in names if not is_same_content(newer / name, restored / name))
 
 
-def _names(folder: Path, *patterns: str) -> Iterator[Path]:
-    return (file.relative_to(folder) for pattern in patterns for file in folder.glob(pattern))
-
-
-def _is_same(first: Path, second: Path) -> bool:
-    try:
-        return filecmp.cmp(first, second, shallow=False)
-    except OSError:
-        return not (first.exists() or second.exists())
-
-
-def _copy_if_readable(source: Path, target: Path) -> bool:
-    try:
-        if source.suffix in (".npz", ".table"):
-            with zipfile.ZipFile(source) as archive:
-                if archive.testzip() is not None:
-                    return False
-        elif source.suffix == ".json":
-            json.loads(source.read_bytes())
-        elif source.name.endswith("key") and not bytes.fromhex(source.read_text()):
-            return False
-    except (OSError, ValueError, EOFError, zipfile.BadZipFile):
-        return False
-    make_private(target.parent)
-    shutil.copy2(source, target)
-    return True
+def _add_decision(folder: Path, content: bytes) -> None:
+    make_private(folder)
+    write_atomically(next_decision_file(folder), content, mode=PRIVATE)

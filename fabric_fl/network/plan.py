@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import dataclasses
-import json
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from operator import itemgetter
 from typing import Any, Self
 
 from fabric_fl.network.consortium import Address, Consortium, Guest, Organisation
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.errors import NetworkChangedError, NetworkError, NoNetworkError
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import read_json, write_json
 
 _SCHEMA, _DEVNET_SCHEMA = 1, 2
 """The schemas of network.json, which have the same fields. The second is for a devnet that keeps its ledger.
@@ -187,10 +188,10 @@ def save(home: Home, requested: Plan, plan: Plan) -> None:
     """
     schema = _DEVNET_SCHEMA if plan.engine == "devnet" and not plan.memory else _SCHEMA
     is_same = home.record.exists() and _read_stored_plans(home) == (requested, plan)
-    if is_same and json.loads(home.record.read_text())["schema"] == schema:
+    if is_same and read_json(home.record, itemgetter("schema")) == schema:
         return
     record = {"schema": schema, "asked": requested.to_json(), "plan": plan.to_json()}
-    write_atomically(home.record, json.dumps(record, indent=2, sort_keys=True) + "\n")
+    write_json(home.record, record, mode=READABLE, indent=2, sort_keys=True)
 
 
 def save_without(home: Home, msp_id: str) -> None:
@@ -230,17 +231,15 @@ def load_requested(home: Home) -> Plan:
 
 def _read_stored_plans(home: Home) -> tuple[Plan, Plan]:
     """Read a network's settings from network.json: as the operator requested them, and with all ports assigned."""
-    try:
-        record = json.loads(home.record.read_text())
+
+    def parse(record: Any) -> tuple[Plan, Plan]:
         if record["schema"] not in (_SCHEMA, _DEVNET_SCHEMA):
             known = f"this version reads {_SCHEMA} and {_DEVNET_SCHEMA}"
             raise NetworkError(f"{home.record} has schema {record['schema']}; {known}", remedy="Upgrade fabric-fl.")
         return Plan.from_json(record["asked"]), Plan.from_json(record["plan"])
-    except (OSError, ValueError, KeyError, TypeError) as error:
-        raise NetworkError(
-            f"{home.record} cannot be read: {error!r}",
-            remedy="Restore this file from a backup. Keep the rest of the directory: it holds the keys and the ledger.",
-        ) from error
+
+    remedy = "Restore this file from a backup. Keep the rest of the directory: it holds the keys and the ledger."
+    return read_json(home.record, parse, error=NetworkError, remedy=remedy)
 
 
 def _differences(known: Plan, requested: Plan) -> Iterator[str]:

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import datetime
 import itertools
 import os
 import shutil
 from collections.abc import Callable, Iterator
-from contextlib import suppress
-from dataclasses import dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fabric_fl.network import later_decisions, lifecycle
-from fabric_fl.network.backup import TABLE_COPIES, Backup, network_digest
+from fabric_fl.network.backup import TABLE_COPIES, Backup
+from fabric_fl.network.backup_damage import Damage, some_names
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.ledger import heights
 from fabric_fl.network.engine import choose_engine
@@ -21,6 +21,7 @@ from fabric_fl.network.fabric import renewal
 from fabric_fl.network.fabric.engine import local_topology
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import load_topology
+from fabric_fl.network.later_history import keep_history
 from fabric_fl.network.plan import Plan, load, load_requested
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.site.programs import SETTINGS_FILE, ServiceSettings
@@ -48,7 +49,12 @@ class Restored:
 
 
 def restore(
-    folder: Path, home: str | Path = ".network", notify: Callable[[str], None] = lambda _: None, *, rewind: bool = False
+    folder: Path,
+    home: str | Path = ".network",
+    notify: Callable[[str], None] = lambda _: None,
+    *,
+    rewind: bool = False,
+    accept_damage: bool = False,
 ) -> Restored:
     """Put a backup in place of the network in `home`, renew its certificates, and start it.
 
@@ -56,26 +62,32 @@ def restore(
     ledger itself goes back, the service's programs stay off until `network service` is run again. Between
     companies, that needs `rewind`. `notify` is told which later decisions are kept, and which must be repeated.
 
+    A damaged file of the backup is replaced by an identical copy from `home`, and a damaged blob is otherwise left out.
+    Any other damage needs `accept_damage`.
+
     Raises:
         BackupError: There is no intact backup, it is of another network, or it would undo blocks that others have.
         EngineError: Fabric's programs are not found.
         NotReadyError: The restored network did not start.
     """
-    place, backup = Home.at(home), Backup.find(folder.resolve())
+    place, backup = Home.at(home), Backup.find(folder.resolve(), accept_damage=accept_damage)
     if backup is None:
         raise BackupError(
             f"{shown(folder.resolve())} holds no complete backup",
             remedy="Name the folder that `fabric-fl network backup FOLDER` has written.",
         )
-    _check_files(backup, notify)
-    plan, requested = load(backup.home), load_requested(backup.home)
-    environ = {**os.environ, "FABRIC_RUNTIME": plan.runtime}
-    engine = None if plan.guests else choose_engine(plan.engine, environ, backup.home)[0]
-    _check_target(place, backup, plan)
-    if backup.has_orderers and plan.here:
-        _check_rewinding(place, backup, plan, is_confirmed=rewind)
-    lifecycle.down(place.root)
-    kept = _put_in_place(place, backup, plan, notify)
+    _check_target(place, backup)
+    with _copy_of(Damage.find(backup, place, is_accepted=accept_damage), notify) as copy:
+        plan, requested = load(copy.home), load_requested(copy.home)
+        environ = {**os.environ, "FABRIC_RUNTIME": plan.runtime}
+        engine = None if plan.guests else choose_engine(plan.engine, environ, copy.home)[0]
+        if backup.has_orderers and plan.here:
+            _check_rewinding(place, copy, plan, is_confirmed=rewind)
+        service = None
+        with suppress(NetworkError):  # `network service` writes a damaged file anew.
+            service = ServiceSettings.load(copy.home)
+        lifecycle.down(place.root)
+        kept = _put_in_place(place, copy, plan, notify)
     if kept is not None:
         notify(f"The folder that was here is now {shown(kept)}. It may hold newer keys and updates.")
         notify("`data forget` does not reach that folder, so delete it once the network works.")
@@ -102,26 +114,29 @@ def restore(
         tell=notify,
     )
     restored = Restored(backup, running, kept)
-    if (service := ServiceSettings.load(backup.home)) is not None and not restored.has_gone_back:
+    if service is not None and not restored.has_gone_back:
         service.save(place)
     return restored
 
 
-def _check_files(backup: Backup, notify: Callable[[str], None]) -> None:
-    if not backup.has_list:
-        notify(
-            "This backup has no list of its files, so they cannot be checked. Unless a release before 0.7.0 made it, "
-            "it is incomplete."
-        )
-    if damaged := backup.damaged_files():
-        which = f"{damaged[0]} is" if len(damaged) == 1 else f"{damaged[0]} and {len(damaged) - 1:,} more are"
+@contextmanager
+def _copy_of(damage: Damage, notify: Callable[[str], None]) -> Iterator[Backup]:
+    """Yield a repaired copy of a backup beside the network's folder, and afterwards delete what is left of it."""
+    folder = damage.home.root.with_name(f"{damage.home.root.name}.restoring")
+    try:
+        shutil.rmtree(folder, ignore_errors=True)
+        for notice in damage.copy_to(folder):
+            notify(notice)
+        yield replace(damage.backup, folder=folder)
+    except OSError as error:
         raise BackupError(
-            f"the backup is damaged: {which} missing, unreadable or changed",
-            remedy="Nothing was stopped or replaced. Copy the backup again, or name another backup folder.",
-        )
+            f"the backup cannot be copied: {error}", remedy="Correct the cause, and run the command again."
+        ) from error
+    finally:
+        shutil.rmtree(folder, ignore_errors=True)
 
 
-def _check_target(home: Home, backup: Backup, plan: Plan) -> None:
+def _check_target(home: Home, backup: Backup) -> None:
     if backup.folder.is_relative_to(home.root):
         raise BackupError(f"the backup is inside {shown(home.root)}", remedy="Move it to another folder first.")
     if home.root.is_mount():
@@ -129,7 +144,7 @@ def _check_target(home: Home, backup: Backup, plan: Plan) -> None:
             f"{shown(home.root)} is a mount point, which cannot be replaced", remedy="Mount the disk one folder above."
         )
     has_keys = any(home.root.glob("*/msp/cacerts/*"))
-    if has_keys and network_digest(home, plan) != backup.network and runner_of(home).is_running():
+    if has_keys and not backup.is_of(home) and runner_of(home).is_running():
         raise BackupError(
             f"another network runs in {shown(home.root)}",
             remedy=f"Restore in a separate folder, or stop that network with {home.command('network', 'down')}.",
@@ -157,19 +172,12 @@ def _check_rewinding(home: Home, backup: Backup, plan: Plan, *, is_confirmed: bo
 
 
 def _put_in_place(home: Home, backup: Backup, plan: Plan, notify: Callable[[str], None]) -> Path | None:
-    """Copy a backup to the network's directory, and return the new path of the folder that was there."""
-    copy = Home(home.root.with_name(f"{home.root.name}.restoring"))
-    try:
-        shutil.rmtree(copy.root, ignore_errors=True)
-        shutil.copytree(backup.home.root, copy.root, symlinks=True)
-        (copy.root / SETTINGS_FILE).unlink(missing_ok=True)  # Jobs and renewal would start with the first node.
-        for table in list(copy.root.rglob(TABLE_COPIES)):  # Earlier releases backed them up.
-            table.unlink()
-        notices = list(_keep_later_decisions(home, copy, backup, plan))
-    except OSError as error:
-        raise BackupError(
-            f"the backup cannot be copied: {error}", remedy="Correct the cause, and run the command again."
-        ) from error
+    """Move a backup's copy to the network's directory, and return the new path of the folder that was there."""
+    copy = backup.home
+    (copy.root / SETTINGS_FILE).unlink(missing_ok=True)  # Jobs and renewal would start with the first node.
+    for table in list(copy.root.rglob(TABLE_COPIES)):  # Earlier releases backed them up.
+        table.unlink()
+    notices = list(_keep_later_decisions(home, backup, plan))
     if plan.engine == "fabric" and not plan.guests and not backup.has_orderers:
         layout = Layout.of(copy)
         for orderer in local_topology(plan, load_topology(plan.consortium, layout)).orderers:
@@ -189,25 +197,31 @@ def _put_in_place(home: Home, backup: Backup, plan: Plan, notify: Callable[[str]
     return kept
 
 
-def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) -> Iterator[str]:
+def _keep_later_decisions(home: Home, copy: Backup, plan: Plan) -> Iterator[str]:
     """Bring each member's later decisions from `home` to the backup's `copy`, and yield what its staff must know."""
     kept, lost = list[str](), list[str]()
+    is_same_site = copy.is_of(home)
     for member in plan.members:
-        newer, restored, is_intact = home.organisation(member.name), copy.organisation(member.name), False
-        with suppress(OSError, ProfileError):  # The folder is being replaced, so anything in it may be damaged.
-            if network_digest(home, plan) == backup.network:
-                is_intact = _keep_decisions_of(member.name, home, copy, backup)
-                if changed := later_decisions.changed_settings(newer, restored):
-                    yield (
-                        f"These files of {member.name} go back to the backup: {', '.join(changed)}. Repeat any later "
-                        "changes to them before the service starts."
-                    )
-        (kept if is_intact else lost).append(member.name)
+        newer, restored = home.organisation(member.name), copy.home.organisation(member.name)
+        if tables := later_decisions.keep_tables_deleted(newer, restored):
+            yield f"These tables of {member.name} are back: {', '.join(tables)}. Delete those that you had deleted."
+        if not is_same_site:
+            lost.append(member.name)
+            continue
+        unusable = [*later_decisions.keep_refusals(newer, restored), *_keep_history_of(member.name, home, copy.home)]
+        (lost if unusable else kept).append(member.name)
+        if unusable:
+            names = some_names([str(path.relative_to(home.root)) for path in unusable])
+            yield f"In the folder that was here, these are missing, damaged or older than the backup: {names}."
+        if changed := later_decisions.changed_settings(newer, restored):
+            yield (
+                f"These files of {member.name} go back to the backup: {', '.join(changed)}. Repeat any later "
+                "changes to them before the service starts."
+            )
     if kept:
         yield (
             f"The later refusals, withdrawals, erasures and history of analyses in the folder of {', '.join(kept)} are "
-            "kept. Later approvals must be given again. The web interface's tables are restored only if that folder "
-            "still has them."
+            "kept. Later approvals must be given again."
         )
     if lost:
         yield (
@@ -218,17 +232,15 @@ def _keep_later_decisions(home: Home, copy: Home, backup: Backup, plan: Plan) ->
         )
 
 
-def _keep_decisions_of(member: str, home: Home, copy: Home, backup: Backup) -> bool:
-    """Bring one member's later decisions from `home` to `copy`, and return whether all that was read is intact."""
-    newer, restored = home.organisation(member), copy.organisation(member)
-    intact = [later_decisions.keep_refusals(newer, restored), later_decisions.keep_tables_deleted(newer, restored)]
-    private = ParticipantFile.load(restored / "participant.json").private.resolve()
-    made = datetime.datetime.fromisoformat(backup.made).timestamp()
+def _keep_history_of(member: str, home: Home, copy: Home) -> Iterator[Path]:
+    """Bring one member's later history from `home` to `copy`, and yield the files that are lost or unusable."""
+    private = copy.organisation(member) / "private"
+    with suppress(ProfileError):
+        private = ParticipantFile.load(copy.organisation(member) / "participant.json").private.resolve()
     for root in (home.root, copy.root):  # A private folder elsewhere is not replaced.
         if private.is_relative_to(root):
             place = private.relative_to(root)
-            intact.append(later_decisions.keep_history(home.root / place, copy.root / place, made))
-    return all(intact)
+            yield from keep_history(home.root / place, copy.root / place)
 
 
 def _set_aside(path: Path) -> Path:

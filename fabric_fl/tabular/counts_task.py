@@ -27,7 +27,8 @@ from fabric_fl.learning.registry import KINDS
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.tabular.local_table import OwnTable, needs_log_error
 from fabric_fl.tasks.taskgroup import COUNTS, counted_task, counts_id
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import read_json, write_json
 
 __all__ = [
     "KIND",
@@ -173,9 +174,7 @@ class CountsTrainer:
             raise DataError(error.message, code=error.code, remedy=error.remedy) from error
         if not sent_before:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_atomically(
-                _counts_file(self._folder, schema, version), json.dumps(join(counts, schema)), durable=True
-            )
+            write_json(_counts_file(self._folder, schema, version), join(counts, schema), mode=READABLE, durable=True)
         return join(counts, schema)
 
 
@@ -210,7 +209,11 @@ def counts_to_send(
     """
     kept = _counts_file(folder, schema, version)
     if kept.exists():
-        return split([int(number) for number in json.loads(kept.read_text(encoding="utf-8"))], schema), True
+        remedy = (
+            "Restore it from a backup. If you delete it, your table is counted again, and the difference from the "
+            "earlier counts can reveal what has changed."
+        )
+        return read_json(kept, lambda numbers: split([int(each) for each in numbers], schema), remedy=remedy), True
     if version == 1 or private is None:
         return count(table.parts(schema)[0]), False
     return count_rounded(table.records(schema, held_out=False)[0], keyed_uniform(own_key(private))), False

@@ -6,7 +6,6 @@ So each table is always split by the first schema that can read it, and held-out
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,8 +13,9 @@ from pathlib import Path
 from fabric_fl.data import SchemaError
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
+from fabric_fl.learning.datasets.holdout import LOST_HOLDOUT_REMEDY
 from fabric_fl.notices import warn
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_strings, read_json, write_json
 
 logger = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ class FirstSchemas:
         texts = [*self._load_schema_texts(), DataSpec(schema).to_text()]
         try:
             self._file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
-            write_atomically(self._file, json.dumps(texts, ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_json(self._file, texts, durable=True, ensure_ascii=False)
         except OSError as error:
             warn(
                 logger,
@@ -54,16 +54,4 @@ class FirstSchemas:
             )
 
     def _load_schema_texts(self) -> list[str]:
-        try:
-            return list(map(str, json.loads(self._file.read_text(encoding="utf-8"))))
-        except FileNotFoundError:
-            return []
-        except (OSError, ValueError) as error:
-            warn(
-                logger,
-                "FL-WARN-PRIVATE-FOLDER",
-                "%s cannot be read, so that other records may be held out: %s",
-                self._file,
-                error,
-            )
-            return []
+        return read_json(self._file, json_strings, missing=[], remedy=LOST_HOLDOUT_REMEDY)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import io
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -87,9 +88,22 @@ def possible_digests(data: Any, private: Path) -> tuple[str, ...]:
     return ()
 
 
+class _HashingFile(io.TextIOBase):
+    """A text file that only hashes what is written to it, so that a table's text need not fit into memory."""
+
+    def __init__(self, keyed: hmac.HMAC) -> None:
+        self._keyed = keyed
+
+    def write(self, text: str, /) -> int:
+        self._keyed.update(text.encode())
+        return len(text)
+
+
 def _digest_and_count(data: Any, key: bytes) -> tuple[str, int]:
     keyed = hmac.new(key, digestmod="sha256")
-    if hasattr(data, "to_csv") or hasattr(data, "write_csv"):  # pandas, polars
+    if type(data).__module__.partition(".")[0] == "pandas" and hasattr(data, "to_csv"):
+        data.to_csv(_HashingFile(keyed), index=False)
+    elif hasattr(data, "to_csv") or hasattr(data, "write_csv"):  # such as polars
         keyed.update((data.to_csv(index=False) if hasattr(data, "to_csv") else data.write_csv()).encode())
     elif isinstance(data, tuple | list):
         data = Examples.of(data)

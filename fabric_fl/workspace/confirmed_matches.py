@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import re
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import Any
 
 from fabric_fl.data import ReadingOptions, Schema
 from fabric_fl.data.mapping.matching import sample_columns
@@ -15,7 +15,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.tasks.declarations import plain_digest
 from fabric_fl.tasks.taskgroup import counted_task
 from fabric_fl.workspace.folder import Workspace
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 
 
 class ConfirmedMatch:
@@ -45,7 +45,7 @@ class ConfirmedMatch:
             "same": reading.to_json(),
             "other": reading.for_another_table(schema).to_json(),
         }
-        write_atomically(self._file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
+        write_json(self._file, fields, ensure_ascii=False)
 
     def forget(self) -> None:
         """Delete the column mapping and parsing options that were saved for the task."""
@@ -56,15 +56,16 @@ class ConfirmedMatch:
 
         `given` is returned unchanged if nothing was saved, or if this table's headers differ from the saved ones.
         """
-        with suppress(OSError, ValueError, KeyError, TypeError, FabricFLError):  # Later reads report table errors.
-            fields = json.loads(self._file.read_text(encoding="utf-8"))
+
+        def completed(fields: Any) -> ReadingOptions:
             other = _merge_reading_options(reading_of(fields["other"]), given)
-            if _sorted_table_headers(table, other) == fields["headers"]:
-                return (
-                    _merge_reading_options(reading_of(fields["same"]), given)
-                    if plain_digest(table) == fields["digest"]
-                    else other
-                )
+            if _sorted_table_headers(table, other) != fields["headers"]:
+                return given
+            is_same = plain_digest(table) == fields["digest"]
+            return _merge_reading_options(reading_of(fields["same"]), given) if is_same else other
+
+        with suppress(FabricFLError):  # Later reads report table errors.
+            return read_cache(self._file, completed, given)
         return given
 
 

@@ -6,7 +6,6 @@
 from __future__ import annotations
 
 import datetime
-import json
 import secrets
 import shutil
 from contextlib import suppress
@@ -19,6 +18,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 
 _DRAFT, TASK, SCHEMA = "draft.json", "task.yaml", "schema.yaml"
 
@@ -84,8 +84,10 @@ class Drafts:
     def find(self, draft_id: str) -> Draft:
         """Return the draft with this ID; raise `DraftMissing` if there is none."""
         if len(draft_id) == 16 and draft_id.isalnum() and draft_id.isascii():  # an id, never a path
-            with suppress(OSError, ValueError, TypeError, KeyError):
-                return _draft_from_json(json.loads((self.folder(draft_id) / _DRAFT).read_text(encoding="utf-8")))
+            file = self.folder(draft_id) / _DRAFT
+            if file.exists():
+                remedy = "Restore it from a backup, or ask the question again."
+                return read_json(file, _draft_from_json, error=DraftMissing, remedy=remedy)
         raise DraftMissing("this draft does not exist, or was deleted")
 
     def of(self, person: Actor, draft_id: str) -> Draft:
@@ -109,8 +111,7 @@ class Drafts:
 
     def save(self, draft: Draft) -> None:
         """Write a draft analysis to its JSON file in the workspace."""
-        text = json.dumps(asdict(draft), ensure_ascii=False, indent=1)
-        write_atomically(self.folder(draft.id) / _DRAFT, text, mode=PRIVATE)
+        write_json(self.folder(draft.id) / _DRAFT, asdict(draft), ensure_ascii=False, indent=1)
 
     def write_task(self, draft: Draft, task: str, schema: str) -> Path:
         """Write a draft's task file and schema file, and return the path of the task file."""

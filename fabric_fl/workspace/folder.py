@@ -7,6 +7,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+DELETED_TABLES_FOLDER = "desk/deleted-tables"
+"""The folder with an empty file for each deleted table, which has the table's ID as its name."""
+
 
 class Workspace:
     """An organisation's workspace, in which pages and commands store tables, drafts, jobs and approvals.

@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
+from typing import Any
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.mapping.build_preview import EarlierMapping
 from fabric_fl.data.options import column_of, mapping_targets, reading_of
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.users import Actor
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_strings, read_cache, write_json
 
 _MAPPINGS_FILE, _MISSING_WORDS_FILE = "match.json", "nothing.json"
 
@@ -47,11 +46,13 @@ class ChoiceStore:
         If none were saved, the result has no table, and its only option is the list of cell texts, such as "n/a", that
         meant a missing value in an earlier table.
         """
-        with suppress(OSError, ValueError, KeyError, TypeError):
-            fields = json.loads(self._choice_file(task).read_text(encoding="utf-8"))
+
+        def parse(fields: Any) -> TableChoice:
             hands = tuple(map(Actor.from_json, fields.get("hands", ())))
             return TableChoice(fields["file"], reading_of(fields["said"]), hands)
-        return TableChoice(said=ReadingOptions(missing=self.missing_words))
+
+        saved = read_cache(self._choice_file(task), parse, None)
+        return saved or TableChoice(said=ReadingOptions(missing=self.missing_words))
 
     def with_tables(self) -> dict[str, TableChoice]:
         """Return, by task ID, the saved choices of table and parsing options that still refer to a table."""
@@ -68,10 +69,8 @@ class ChoiceStore:
 
         Each entry has the table's header, the unit, and the cell texts that meant yes, no or each category.
         """
-        with suppress(OSError, ValueError, TypeError):
-            fields = json.loads((self._workspace.root / _MAPPINGS_FILE).read_text(encoding="utf-8"))
-            return {name: EarlierMapping(**known) for name, known in fields.items()}
-        return {}
+        file = self._workspace.root / _MAPPINGS_FILE
+        return read_cache(file, lambda fields: {name: EarlierMapping(**known) for name, known in fields.items()}, {})
 
     def remember(self, reading: ReadingOptions) -> None:
         """Save the column mappings that were used for a table, so that they can be proposed for later tables."""
@@ -96,9 +95,7 @@ class ChoiceStore:
     @property
     def missing_words(self) -> tuple[str, ...]:
         """The cell texts, such as "n/a", that were last saved as meaning a missing value, to propose for new tables."""
-        with suppress(OSError, ValueError, TypeError):
-            return tuple(map(str, json.loads((self._workspace.root / _MISSING_WORDS_FILE).read_text(encoding="utf-8"))))
-        return ()
+        return tuple(read_cache(self._workspace.root / _MISSING_WORDS_FILE, json_strings, []))
 
     def remember_missing_words(self, reading: ReadingOptions) -> None:
         """Save the cell texts that mean a missing value, such as "n/a", to propose them for later tables.
@@ -120,4 +117,4 @@ def _words_for_column(given: Mapping[str, str | Sequence[str]], name: str) -> li
 
 
 def _write_private_json(file: Path, fields: object) -> None:
-    write_atomically(file, json.dumps(fields, ensure_ascii=False), mode=PRIVATE)
+    write_json(file, fields, ensure_ascii=False)

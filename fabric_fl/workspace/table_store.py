@@ -7,23 +7,28 @@ from __future__ import annotations
 
 import datetime
 import hashlib
-import json
+import logging
 import re
 import secrets
 import shutil
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 from typing import IO
 
 from fabric_fl.data.clarifications import without_options
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
-from fabric_fl.workspace.folder import Workspace
+from fabric_fl.notices import warn
+from fabric_fl.workspace.folder import DELETED_TABLES_FOLDER, Workspace
 from fabric_fl.workspace.users import Actor
 from hlf.osutil import portability
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
+
+logger = logging.getLogger(__name__)
 
 MAX_BYTES = 2 << 30
 """The size limit of one table, in bytes."""
@@ -154,7 +159,7 @@ class TableStore:
                 now = datetime.datetime.now(datetime.UTC)
                 about = {"name": display_name(name), "size": writer.size, "since": f"{now:%Y-%m-%d %H:%M}"}
                 about |= {"person": owner.name, "person_id": owner.id}
-                write_atomically(folder / _ABOUT, json.dumps(about, ensure_ascii=False), mode=PRIVATE)
+                write_json(folder / _ABOUT, about, ensure_ascii=False)
                 folder.rename(self._workspace.tables / table_id)
                 writer.file = self.find(table_id)
             finally:
@@ -163,12 +168,14 @@ class TableStore:
     def find(self, table_id: str) -> StoredTable:
         """Return the table with this ID; raise `FileRefused` if there is none."""
         folder = self._workspace.tables / table_id
-        if len(table_id) == 16 and table_id.isalnum() and table_id.isascii():  # an id, never a path
-            with suppress(OSError, ValueError, TypeError):
-                return StoredTable(
-                    table_id, folder / _TABLE, **json.loads((folder / _ABOUT).read_text(encoding="utf-8"))
-                )
-        raise FileRefused("this table is no longer stored", code="FL-FILE-UNKNOWN")
+        if not self._has(table_id):
+            raise FileRefused("this table is no longer stored", code="FL-FILE-UNKNOWN")
+        return read_json(
+            folder / _ABOUT,
+            lambda about: StoredTable(table_id, folder / _TABLE, **about),
+            error=partial(FileRefused, code="FL-FILE-UNKNOWN"),
+            remedy="Restore it from a backup. Or delete its folder, which holds a table, and add that table again.",
+        )
 
     def of(self, person: Actor, table_id: str) -> StoredTable:
         """Return the stored table with this ID, only if `person` added it. Use this for IDs from HTTP requests.
@@ -185,14 +192,20 @@ class TableStore:
         """Return all tables that are stored in the workspace, the newest first."""
         files = []
         for folder in self._workspace.tables.iterdir():
-            with suppress(FileRefused):
+            try:
                 files.append(self.find(folder.name))
+            except FileRefused as error:
+                if self._has(folder.name):
+                    warn(logger, "FL-WARN-PRIVATE-FOLDER", "%s. %s", error.message, error.remedy)
         return sorted(files, key=lambda file: (file.since, file.id), reverse=True)
 
     def delete(self, table_id: str) -> None:
-        """Delete a stored table, if it exists."""
-        with suppress(FileRefused):
-            shutil.rmtree(self.find(table_id).path.parent, ignore_errors=True)
+        """Delete a stored table, if it exists, and leave a mark that keeps a restore from bringing it back."""
+        if self._has(table_id):
+            shutil.rmtree(self._workspace.tables / table_id, ignore_errors=True)  # first, in case the disk is full
+            marks = self._workspace.profile / DELETED_TABLES_FOLDER
+            marks.mkdir(mode=0o700, exist_ok=True)
+            write_atomically(marks / table_id, "", mode=PRIVATE, durable=True)
 
     def delete_broken(self) -> None:
         """Delete incomplete tables that a killed process has left."""
@@ -233,6 +246,10 @@ class TableStore:
                 code="FL-FILE-FULL",
                 remedy="Delete one that you no longer need, and add this table again.",
             )
+
+    def _has(self, table_id: str) -> bool:
+        is_id = len(table_id) == 16 and table_id.isalnum() and table_id.isascii()  # never a path
+        return is_id and (self._workspace.tables / table_id).is_dir()
 
     @contextmanager
     def _lock_transfers_of(self, person: str) -> Iterator[None]:

@@ -22,7 +22,8 @@ from typing import IO, Any
 from fabric_fl.errors import FabricFLError
 from fabric_fl.workspace.folder import Workspace
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.atomic_write import PRIVATE
+from hlf.osutil.json_files import read_json, write_json
 
 READER, DATA_MANAGER, APPROVER, ANALYST, ADMINISTRATOR = ROLES = (
     "reader",
@@ -167,14 +168,13 @@ class UserStore:
 
     def colleagues(self) -> tuple[Colleague, ...]:
         """Return all colleagues in the order of their invitation; raise `PeopleError` if people.json is unreadable."""
-        path = self._people_file
-        try:
-            return tuple(map(_colleague_from_json, json.loads(path.read_text(encoding="utf-8"))["people"]))
-        except FileNotFoundError:
-            return ()
-        except (OSError, ValueError, KeyError, TypeError) as error:
-            remedy = "Restore it from a backup. Or delete it, and invite all colleagues again."
-            raise PeopleError(f"{path} cannot be read: {error}", remedy=remedy) from error
+        return read_json(
+            self._people_file,
+            lambda fields: tuple(map(_colleague_from_json, fields["people"])),
+            missing=(),
+            error=PeopleError,
+            remedy="Restore it from a backup. Or delete it, and invite all colleagues again.",
+        )
 
     @property
     def is_new(self) -> bool:
@@ -326,11 +326,16 @@ class UserStore:
 
     def log_entries(self, newest: int) -> list[dict[str, str]]:
         """Return the last `newest` entries of the log of user actions, the newest first."""
-        try:
-            lines = (self._workspace.root / "people.log").read_text(encoding="utf-8").splitlines()
-        except FileNotFoundError:
-            return []
-        return [json.loads(line) for line in reversed(lines[-newest:])]
+        file = self._workspace.root / "people.log"
+        lines = file.read_bytes().splitlines() if file.exists() else []
+        entries = []
+        for line in reversed(lines[-newest:]):
+            try:
+                entries.append(json.loads(line))
+            except ValueError as error:
+                remedy = "Restore the file from a backup, or delete that line."
+                raise PeopleError(f"line {lines.index(line) + 1} of {file} is damaged", remedy=remedy) from error
+        return entries
 
     @property
     def _people_file(self) -> Path:
@@ -374,8 +379,8 @@ class UserStore:
             if any(each.can_approve for each in people.values()):
                 self._approver_mark.touch(PRIVATE)
             yield people
-            text = json.dumps({"people": [asdict(person) for person in people.values()]}, indent=1, ensure_ascii=False)
-            write_atomically(self._people_file, text + "\n", mode=PRIVATE, durable=True)
+            fields = {"people": [asdict(person) for person in people.values()]}
+            write_json(self._people_file, fields, durable=True, indent=1, ensure_ascii=False)
 
 
 def open_private(path: Path) -> IO[str]:

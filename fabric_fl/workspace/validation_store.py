@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import re
-from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from fabric_fl.analyses.stats.discrimination import ValidationResult
 from fabric_fl.workspace.folder import Workspace
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 
 
 @dataclass(frozen=True)
@@ -45,16 +44,16 @@ class ValidationStore:
 
     def of(self, task: str) -> StoredValidation | None:
         """Return the latest result of validating a task's model on local data; None if there is none."""
-        with suppress(OSError, ValueError, KeyError, TypeError):
-            fields = json.loads(self._result_file(task).read_text(encoding="utf-8"))
-            return StoredValidation(
-                **{**fields, "made": ValidationResult(**fields["made"]), "notes": tuple(fields["notes"])}
-            )
-        return None
+
+        def parse(fields: Any) -> StoredValidation:
+            made = ValidationResult(**fields["made"])
+            return StoredValidation(**fields | {"made": made, "notes": tuple(fields["notes"])})
+
+        return read_cache(self._result_file(task), parse, None)
 
     def save(self, task: str, check: StoredValidation) -> None:
         """Save the result of validating a task's model on local data, replacing an earlier one."""
-        write_atomically(self._result_file(task), json.dumps(asdict(check), ensure_ascii=False), mode=PRIVATE)
+        write_json(self._result_file(task), asdict(check), ensure_ascii=False)
 
     def _result_file(self, task: str) -> Path:
         return self._workspace.validations / f"{re.sub('[^a-z0-9-]', '_', task)}.json"

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from operator import itemgetter
 from pathlib import Path
 
 from cryptography import x509
@@ -15,6 +15,8 @@ from hlf.certificates import certificate_pem, private_key_pem
 from hlf.identity import Identity, SigningIdentity
 from hlf.msp import MSP
 from hlf.mspdir import write_msp_dir, write_private
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import read_json, write_json
 
 __all__ = ["CertificateAuthority", "Organization", "TLSCertificate"]
 
@@ -109,7 +111,7 @@ class Organization:
         (folder / "tls" / "server.crt").write_bytes(self.tls.certificate_pem)
         about = {"name": self.name, "msp_id": self.msp_id, "node_role": self.node_role}
         # Written last, so that its presence marks a complete folder.
-        (folder / "organization.json").write_text(json.dumps(about, indent=2) + "\n")
+        write_json(folder / "organization.json", about, mode=READABLE, indent=2)
 
     @classmethod
     def load(cls, folder: Path) -> Organization:
@@ -118,13 +120,13 @@ class Organization:
         Raises:
             FileNotFoundError: `folder` does not hold a completely saved organisation.
         """
-        about = json.loads((folder / "organization.json").read_text())
-        msp_id = about["msp_id"]
+        file = (folder / "organization.json").resolve(strict=True)
+        name, msp_id, node_role = read_json(file, itemgetter("name", "msp_id", "node_role"))
         members = {part: SigningIdentity.from_msp_dir(folder / part / "msp", msp_id) for part in _MEMBERS}
         return cls(
-            name=about["name"],
+            name=name,
             msp_id=msp_id,
-            node_role=about["node_role"],
+            node_role=node_role,
             ca=CertificateAuthority.load(folder / "ca"),
             tls_ca=CertificateAuthority.load(folder / "tlsca"),
             tls=TLSCertificate(

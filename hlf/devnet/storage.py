@@ -5,13 +5,14 @@ Keep or delete it as a whole: the ledger is usable only with its keys.
 
 from __future__ import annotations
 
-import json
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 from hlf.devnet.ca.registry import Registry
 from hlf.devnet.identity import Organization
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import json_object, read_json, write_json
 
 _PORTS = "ports.json"
 
@@ -26,7 +27,7 @@ class Storage:
         self.folder.mkdir(parents=True, exist_ok=True)
         self.folder.chmod(0o700)
         file = self.folder / _PORTS
-        self.ports: dict[str, int] = json.loads(file.read_text()) if file.is_file() else {}
+        self.ports: dict[str, int] = read_json(file, json_object, missing={})
 
     @property
     def ledger(self) -> Path | None:
@@ -59,7 +60,7 @@ class Storage:
     def save_ports(self, ports: Mapping[str, int]) -> None:
         """Save the chosen ports, so that devnet uses the same ones after a restart."""
         self.ports = dict(ports)
-        (self.folder / _PORTS).write_text(json.dumps(self.ports, indent=2) + "\n")
+        write_json(self.folder / _PORTS, self.ports, mode=READABLE, indent=2)
 
     def close(self) -> None:
         """Delete devnet's state folder if it is a temporary one."""

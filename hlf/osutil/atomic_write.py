@@ -13,9 +13,11 @@ from hlf.osutil import portability
 
 PRIVATE = 0o600
 """The mode of a file that only its owner can read."""
+READABLE = 0o644
+"""The mode of a file that every user can read."""
 
 
-def write_atomically(path: Path, content: str | bytes, *, mode: int = 0o644, durable: bool = False) -> None:
+def write_atomically(path: Path, content: str | bytes, *, mode: int = READABLE, durable: bool = False) -> None:
     """Write a file atomically, by writing a temporary file beside `path` and renaming it.
 
     Args:

@@ -6,7 +6,6 @@ import os
 import shutil
 import sqlite3
 import stat
-import zipfile
 from contextlib import closing
 from pathlib import Path
 
@@ -19,8 +18,9 @@ from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import load
 from fabric_fl.network.site.programs import ServiceSettings
+from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.table_store import TableStore
 
 PRIVATE = Path(".network/org1/private")
 COPIED = Path("backup/current/network/org1/private")
@@ -199,7 +199,7 @@ def test_a_folder_that_cannot_be_read_fails_the_backup(monkeypatch):
 def test_a_record_that_cannot_be_read_is_reported():
     Path("backup/current/backup.json").mkdir(parents=True)
 
-    assert "the backup cannot be read" in refused("restore", "backup")
+    assert "backup.json cannot be read: Is a directory" in refused("restore", "backup")
 
 
 def test_a_file_that_changes_while_it_is_copied_is_copied_again_next_time(monkeypatch):
@@ -283,8 +283,8 @@ def test_a_ledger_in_memory_has_no_backup():
 @pytest.mark.parametrize(
     ("damage", "why"),
     [
-        *((content, "backup.json is damaged") for content in (b"", b"[]", b"\xff", b'{"schema": 1}')),
-        *((field, "backup.json is damaged") for field in ({"made": "May"}, {"height": "1"}, {"has_orderers": "no"})),
+        *((content, "it is damaged") for content in (b"", b"[]", b"\xff", b'{"schema": 1}')),
+        *((field, "it is damaged") for field in ({"made": "May"}, {"height": "1"}, {"has_orderers": "no"})),
         ({"schema": 2}, "a later release made this backup"),
     ],
 )
@@ -313,7 +313,9 @@ def test_a_damaged_backup_stops_nothing_and_passes_no_damage_on(damage, monkeypa
 
     with monkeypatch.context() as patch:
         patch.setattr(lifecycle, "down", lambda _: pytest.fail("the network was stopped"))
+        (PRIVATE / "key").rename("key")  # Otherwise, this copy would replace the damaged one.
         assert f"{file.name} is missing, unreadable or changed" in refused("restore", "backup")
+        Path("key").rename(PRIVATE / "key")
 
     assert "The earlier backup is damaged" in call("backup", "backup").stderr
     assert (COPIED / "key").read_text() == "first"
@@ -325,12 +327,12 @@ def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_ke
         Path(path).write_text(json.dumps(content))
 
     desk, synced = Path(".network/org1/desk"), set()
-    write(desk / "files/march/table", "P7")
+    write(desk / "files/0123456789abcdef/table", "P7")
     write(desk / "approvals/heart/000001.json", {"what": "approved", "asked": {}})
     call("backup", "backup")
     Path("backup/current/files.json").unlink()
     write(COPIED / "studies/earlier/00000001-ab.table", "P7")
-    shutil.rmtree(desk / "files/march")
+    TableStore(Workspace(desk.parent)).delete("0123456789abcdef")
     for number, what in enumerate(("approved", "taken back"), 2):
         write(desk / f"approvals/heart/{number:06}.json", {"what": what, "asked": {}})
     write(".network/org1/assignments.yaml", {})
@@ -346,28 +348,3 @@ def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_ke
     for words in ("has no list", "org1 are kept", ": assignments.yaml.", "org2 is gone or damaged", "revoke again"):
         assert words in said
     assert {file.stat().st_ino for file in Path(".network").glob("org*/msp/*/*")} < synced
-
-
-@pytest.mark.parametrize("newer", ["folder", "backup"])
-def test_an_erasure_stays_if_the_backup_was_copied_or_the_folder_is_the_older_one(newer, monkeypatch):
-    def store(*patients):
-        for file in (record, table):
-            with zipfile.ZipFile(file, "w") as archive:
-                archive.writestr("patients", " ".join(patients))
-
-    record, table = (PRIVATE / f"studies/earlier/00000001-heart-ab{suffix}" for suffix in (".npz", ".table"))
-    record.parent.mkdir(parents=True)
-    monkeypatch.setattr(os, "sync", lambda: None)  # It would wait for the files of all other tests.
-    store("kept", *["erased"] * (newer == "folder"))
-    call("backup", "backup")
-    store("kept", *["erased"] * (newer == "backup"))
-    if newer == "folder":
-        (COPIED / record.relative_to(PRIVATE)).touch()  # as `scp -r` leaves it
-    else:
-        os.utime(record, (0, 0))
-    monkeypatch.setattr(lifecycle, "up", lambda _, home, **__: lifecycle.RunningNetwork(home, load(Home.at(home))))
-
-    said = call("restore", "backup").stderr
-
-    assert not any(b"erased" in content for content in files(PRIVATE).values())
-    assert table.exists() == ("org1 are kept" in said) == (newer == "folder")

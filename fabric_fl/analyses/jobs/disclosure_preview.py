@@ -7,7 +7,6 @@ compared with the organisation's private history of earlier analyses (`Differenc
 from __future__ import annotations
 
 import hashlib
-import json
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -28,7 +27,7 @@ from fabric_fl.data.values import Mask, missing_in
 from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.cohort_difference import CohortDifference, RecordChoice
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import legacy_record
+from fabric_fl.learning.disclosure.history_store import legacy_record, stored_records_digest
 from fabric_fl.learning.disclosure.populations import Patients, patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
@@ -349,8 +348,7 @@ def _legacy_digest(task: TrainingTask, private: Path) -> str | None:
 
     Older releases saved the digest in the organisation's private folder when an analysis began.
     """
-    file = legacy_record(private, task.architecture, task.data)
-    return str(json.loads(file.read_text(encoding="utf-8"))["records"]) if file.exists() else None
+    return stored_records_digest(legacy_record(private, task.architecture, task.data))
 
 
 def _digest(records: Table) -> str:

@@ -7,7 +7,6 @@ matched by identifying fields (linkage keys). Some of the four may hold no colum
 from __future__ import annotations
 
 import hashlib
-import json
 import logging
 from pathlib import Path
 
@@ -25,6 +24,7 @@ from fabric_fl.analyses.report import Report
 from fabric_fl.data import DataSpec, Table, TableError
 from fabric_fl.data.schema import canonical
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
+from fabric_fl.learning.disclosure.history_store import stored_records_digest
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError, ModelError
@@ -33,7 +33,8 @@ from fabric_fl.learning.no_data import NoData as NoData  # noqa: PLC0414 -- Rele
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
 from fabric_fl.notices import warn
 from fabric_fl.tabular.local_table import OwnTable
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import write_json
 
 logger = logging.getLogger(__name__)
 
@@ -163,8 +164,8 @@ class LinkedTrainer:
         file = self._folder / f"{about}.json"
         if not file.exists():
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            write_atomically(file, json.dumps({"records": digest}), durable=True)
-        elif json.loads(file.read_text(encoding="utf-8"))["records"] != digest:
+            write_json(file, {"records": digest}, mode=READABLE, durable=True)
+        elif stored_records_digest(file) != digest:
             raise table_changed_error()
 
 

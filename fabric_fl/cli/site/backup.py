@@ -33,10 +33,11 @@ def backup(folder: Path, home: Path, out: Output) -> None:
 @click.command()
 @click.argument("folder", type=click.Path(path_type=Path, file_okay=False))
 @click.option("--rewind", is_flag=True, help="Let the ledger between companies go back to the time of the backup.")
+@click.option("--accept-damage", is_flag=True, help="Restore the rest of a damaged backup, and name its damaged files.")
 @with_no_wait
 @home_option()
 @with_output
-def restore(folder: Path, rewind: bool, no_wait: bool, home: Path, out: Output) -> None:
+def restore(folder: Path, rewind: bool, accept_damage: bool, no_wait: bool, home: Path, out: Output) -> None:
     """Start this site from the backup in FOLDER, and catch up with the other members.
 
     The backup's files are checked first. The network's present folder is kept under another name, and its later
@@ -44,9 +45,9 @@ def restore(folder: Path, rewind: bool, no_wait: bool, home: Path, out: Output) 
     their services do automatically.
     """
     from fabric_fl.network import restore as restoring
-    from fabric_fl.network.site.programs import ServiceSettings
+    from fabric_fl.network.site.programs import SETTINGS_FILE
 
-    done = restoring.restore(folder, home, print_progress, rewind=rewind)
+    done = restoring.restore(folder, home, print_progress, rewind=rewind, accept_damage=accept_damage)
     profiles = done.network.profiles() if done.network.plan.here else []
     waits = [line for profile in profiles for line in follow_until_done(profile, no_wait=no_wait)]
     made = datetime.datetime.fromisoformat(done.backup.made)
@@ -56,7 +57,7 @@ def restore(folder: Path, rewind: bool, no_wait: bool, home: Path, out: Output) 
             "The ledger is back at that time. Before any job starts, replace each masked task that was running: "
             "`fabric-fl task next OLD NEW`, and `fabric-fl task cancel OLD`."
         )
-    if ServiceSettings.load(done.backup.home) is not None:
+    if (done.backup.home.root / SETTINGS_FILE).exists():
         lines.append(f"{Home.at(home).command('network', 'service', '--install')} starts the service again.")
     if waits:
         lines.append("`fabric-fl consortium follow`, or the service, completes what is still waiting.")

@@ -7,6 +7,7 @@ extras that are not installed are known too. These forms are understood:
     TableError(message, code="FL-…", remedy=…)    and any other call that is given a code and a message
     {"FL-…": remedy}, ("FL-…", remedy, message)   a remedy is a sentence with a full stop; a message has none
     {"code": "FL-…", "remedy": remedy}
+    read_json(…, error=TableError, remedy=…)      a file that cannot be read
     NAME = "FL-…"                                 its docstring is the meaning; a second paragraph is the remedy
 
 If a function only passes its arguments on to an error, the messages are read from its calls in the same file. Warnings
@@ -26,6 +27,7 @@ from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.notice_codes import MEANINGS, NOTE_PREFIX
+from hlf.osutil.json_files import DamagedFileError
 
 GAP = "…"
 """Replaces the parts of a message that are only known when it is raised."""
@@ -202,7 +204,7 @@ class _Reader:
                 _append_if_new(found.meanings, defined.summary)
                 _append_if_new(found.remedies, defined.remedy or self._inherited_attribute(defined.name, "remedy"))
         for module in self._modules_matching(
-            "|".join([*(f'"{code}"' for code in wanted), *(rf"{name}\(" for name in owners)])
+            "|".join([*(f'"{code}"' for code in wanted), *(rf"{name}\(" for name in owners), r"read_json\("])
         ):
             self._collect_from_module(module)
         for found in self._found.values():
@@ -235,6 +237,11 @@ class _Reader:
             match node:
                 case ast.Module(lines):
                     self._read_constants(module, lines)
+                case ast.Call(ast.Name("read_json"), keywords=keywords):
+                    named = {keyword.arg: keyword.value for keyword in keywords}
+                    error = _identifier_of(named.get("error", ast.Name(DamagedFileError.__name__)))
+                    advice = module.sentence(named.get("remedy")) or DamagedFileError.remedy
+                    self._add_case(self._inherited_attribute(error, "code"), f"{GAP} cannot be read", advice)
                 case ast.Call(function):
                     self._read_call(module, node, _identifier_of(function))
                 case ast.ClassDef(name):

@@ -5,15 +5,15 @@ Later commands, such as `compare`, then read the same records in the same way.
 
 from __future__ import annotations
 
-import json
 from dataclasses import asdict, dataclass
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Self
+from typing import TYPE_CHECKING, Any, Self
 
 import click
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, read_json, write_json
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions
@@ -51,7 +51,7 @@ class SavedDataOptions:
         file = private / task / _FILE
         make_folder(file.parent)
         with writing(file):
-            write_atomically(file, json.dumps(record, ensure_ascii=False), mode=PRIVATE)
+            write_json(file, record, ensure_ascii=False)
 
     def options(self) -> list[str]:
         """Return the saved data settings as command-line arguments: `--data` or `--log`, `--holdout` and others."""
@@ -63,19 +63,19 @@ class SavedDataOptions:
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
         """Load the options that were saved for a task; None if there are none or they cannot be read."""
+        return read_cache(private / task / _FILE, cls._from_json, None)
+
+    @classmethod
+    def _from_json(cls, record: Any) -> Self:
         from fabric_fl.data.options import reading_of
 
-        try:
-            record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
-            holdout = record["holdout"]
-            return cls(
-                Path(record["data"]),
-                Path(holdout) if isinstance(holdout, str) else holdout,
-                reading_of(record["reading"]),
-                record.get("is_log", False),
-            )
-        except (OSError, ValueError, KeyError, TypeError):
-            return None
+        holdout = record["holdout"]
+        return cls(
+            Path(record["data"]),
+            Path(holdout) if isinstance(holdout, str) else holdout,
+            reading_of(record["reading"]),
+            record.get("is_log", False),
+        )
 
 
 def reading_in(file: Path) -> ReadingOptions:
@@ -86,11 +86,8 @@ def reading_in(file: Path) -> ReadingOptions:
     """
     from fabric_fl.data.options import reading_of
 
-    try:
-        return reading_of(json.loads(file.read_text(encoding="utf-8")))
-    except (OSError, ValueError, KeyError, TypeError) as error:
-        remedy = "Match the table's columns again in the web interface, or pass options such as --column."
-        raise FabricFLError(f"{file} has no reading options: {error}", code="FL-DATA-OPTION", remedy=remedy) from error
+    remedy = "Match the table's columns again in the web interface, or pass options such as --column."
+    return read_json(file, reading_of, error=partial(FabricFLError, code="FL-DATA-OPTION"), remedy=remedy)
 
 
 def with_confirmed(

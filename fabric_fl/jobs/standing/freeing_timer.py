@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import logging
 import threading
 import time
@@ -18,7 +17,7 @@ from fabric_fl.jobs.standing.connection import open_ledger
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.validators import format_bytes
 from fl_chaincode.records import RUNNING, Head
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 from hlf.profile import ConnectionProfile, ParticipantFile
 
 logger = logging.getLogger(__name__)
@@ -61,7 +60,7 @@ def free_due_tasks(ledger: FLLedger, settings: ParticipantFile, now: float) -> N
     if seen != before:
         make_folder(file.parent)
         with writing(file):
-            write_atomically(file, json.dumps(seen), mode=PRIVATE)
+            write_json(file, seen)
     for task in (head.task for head in heads if now - seen[_key(head)] >= settings.free_after_days * _DAY_S):
         try:
             if freed := ended.free(task).freeable:
@@ -77,7 +76,4 @@ def _key(head: Head) -> str:
 
 
 def _read_times(file: Path) -> Mapping[str, float]:
-    try:
-        return {key: float(seconds) for key, seconds in json.loads(file.read_bytes()).items()}
-    except (OSError, ValueError, TypeError, AttributeError):  # The days are then counted again.
-        return {}
+    return read_cache(file, lambda times: {key: float(seconds) for key, seconds in times.items()}, {})

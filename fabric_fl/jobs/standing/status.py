@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import json
-from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
+from typing import Any
 
 from fabric_fl.jobs.journal import writing
 from fabric_fl.jobs.lock import is_job_running
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_cache, write_json
 
 FOLDER = "participant.serve"
 """Its folder in the private folder, with its lock. No task can have this ID."""
@@ -37,15 +36,16 @@ def write_status(private: Path, status: Status) -> None:
     """
     file = private / FOLDER / _FILE
     with writing(file):
-        write_atomically(file, json.dumps(asdict(status), ensure_ascii=False), mode=PRIVATE, durable=True)
+        write_json(file, asdict(status), durable=True, ensure_ascii=False)
 
 
 def last_status(private: Path) -> Status:
     """Return the status that was saved last; an empty one if there is none."""
-    with suppress(OSError, ValueError, LookupError, TypeError):
-        saved = json.loads((private / FOLDER / _FILE).read_text(encoding="utf-8"))
+
+    def parse(saved: Any) -> Status:
         return Status(tuple(saved["tasks"]), tuple((problem, remedy) for problem, remedy in saved["problems"]))
-    return Status()
+
+    return read_cache(private / FOLDER / _FILE, parse, Status())
 
 
 def current_status(private: Path) -> Status:

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from functools import cached_property
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import numpy as np
 
@@ -21,7 +20,7 @@ from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.no_data import NoData
 from fabric_fl.notices import Notice, Notify
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 
 _FILE = "totals.json"
 _NAMED = 5  # A notice names at most so many columns.
@@ -34,6 +33,13 @@ class ColumnTotals(NamedTuple):
     total: int
     squares: int
     uncommon: int
+
+
+class StoredTotals(NamedTuple):
+    """The hash of the data with which a task began, and the totals of its columns."""
+
+    digest: int
+    columns: dict[str, ColumnTotals]
 
 
 class OwnTotals(NoData):
@@ -75,7 +81,7 @@ class OwnTotals(NoData):
         """
         if not self._file.exists():
             self._choose()
-        elif json.loads(self._file.read_text())["data"] != self._digest:
+        elif read_totals(self._file).digest != self._digest:
             self._notify(
                 Notice(
                     "FL-WARN-TASK-ENDED",
@@ -97,9 +103,8 @@ class OwnTotals(NoData):
                 if filled.any():
                     self._guard.begin(self._study, self._task, read, self._least, compare=False)
                 self._file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-                text = json.dumps({"data": self._digest, "totals": totals})
-                write_atomically(self._file, text, mode=PRIVATE, durable=True)
-        return list(_stored(self._file).values())
+                write_json(self._file, {"data": self._digest, "totals": totals}, durable=True)
+        return list(read_totals(self._file).columns.values())
 
     @cached_property
     def _digest(self) -> int:
@@ -139,7 +144,7 @@ class OwnTotals(NoData):
         The ledger's check of masked tasks cannot see this, because the organisation takes part in both.
         """
         for file in sorted(self._private.glob(f"*/{_FILE}")):
-            earlier, other = _stored(file), file.parent.name
+            earlier, other = read_totals(file).columns, file.parent.name
             for name, key, is_filled in zip(self._columns.names, self._keys, filled, strict=True):
                 if key in earlier and bool(earlier[key].values) != is_filled:
                     adds, omits = (self._task, other) if is_filled else (other, self._task)
@@ -168,5 +173,20 @@ class OwnTotals(NoData):
                     yield key
 
 
-def _stored(file: Path) -> dict[str, ColumnTotals]:
-    return {key: ColumnTotals(*totals) for key, totals in json.loads(file.read_text())["totals"].items()}
+def read_totals(file: Path) -> StoredTotals:
+    """Return what an organisation has stored of a task, or raise DamagedFileError."""
+
+    def parse(fields: Any) -> StoredTotals:
+        return StoredTotals(fields["data"], {key: ColumnTotals(*totals) for key, totals in fields["totals"].items()})
+
+    remedy = (
+        "Restore it from a backup. Delete it only if its task has ended, and keep that task's `least`: if you fill a "
+        "column in only one of two tasks, their difference can reveal your totals."
+    )
+    return read_json(file, parse, remedy=remedy)
+
+
+def has_added_nothing(private: Path, task: str) -> bool:
+    """Return whether a private folder shows that the organisation has filled no column in a task."""
+    file = private / task / _FILE
+    return file.exists() and not any(each.values for each in read_totals(file).columns.values())

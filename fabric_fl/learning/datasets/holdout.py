@@ -17,6 +17,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
 from fabric_fl.notices import warn
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import DamagedFileError
 
 logger = logging.getLogger(__name__)
 
@@ -30,6 +31,9 @@ _DIVIDED = (
 _TOGETHER = (
     "Few of the records differ, so the holdout may be far from its share, and may take whole outcomes from training. "
     f"Equal records stay together, because an earlier version may have held them out. To change that, {_REMEDY}"
+)
+LOST_HOLDOUT_REMEDY = (
+    "Restore it from a backup. If you delete it, later tasks may train on records that were held out, and the reverse."
 )
 _EARLIER_WORK = (".holdouts", "*/horizon.json", "*/masking.json", "*/*/update.json", "*/*/scores-*.json")
 """Files whose presence in a private folder shows that the organisation has used its data in a task."""
@@ -53,7 +57,7 @@ class HoldoutMemory:
         organisation's private folder (its local state on disk), so that records which it held out stay held out.
         """
         try:
-            return self._rule.read_bytes() == b"divided"
+            return read_dividing_rule(self._rule)
         except OSError:
             return not any(any(self._private.glob(pattern)) for pattern in _EARLIER_WORK)
 
@@ -82,7 +86,7 @@ class HoldoutMemory:
         """
         file = self._private / f".equal-records-{share}"
         try:
-            earlier = np.frombuffer(file.read_bytes() if file.exists() else b"", "<u8")
+            earlier = read_held_out_hashes(file) if file.exists() else np.zeros(0, "<u8")
             known = np.isin(repetitions, earlier)
             if (held & ~known).any():
                 self._write_private_file(file, np.union1d(earlier, repetitions[held]).astype("<u8").tobytes())
@@ -97,6 +101,25 @@ class HoldoutMemory:
     def _write_private_file(self, file: Path, content: bytes) -> None:
         self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
         write_atomically(file, content, mode=PRIVATE, durable=True)
+
+
+def read_dividing_rule(file: Path) -> bool:
+    """Return whether a file of `HoldoutMemory` lets equal records be divided, or raise DamagedFileError."""
+    if (rule := file.read_bytes().strip()) not in (b"divided", b"together"):
+        raise _damaged_error(file)
+    return rule == b"divided"
+
+
+def read_held_out_hashes(file: Path) -> Hashes:
+    """Return the hashes in a file of `HoldoutMemory`, which has at least one, or raise DamagedFileError."""
+    content = file.read_bytes()
+    if not content or len(content) % 8:
+        raise _damaged_error(file)
+    return np.frombuffer(content, "<u8")
+
+
+def _damaged_error(file: Path) -> DamagedFileError:
+    return DamagedFileError(f"{file} cannot be read: it is damaged", remedy=LOST_HOLDOUT_REMEDY)
 
 
 @dataclass

@@ -8,7 +8,6 @@ asks its data manager, the person responsible for its data. Only the answer "no"
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -25,7 +24,7 @@ from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, 
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_object, read_cache, write_json
 
 if TYPE_CHECKING:
     from fabric_fl.tabular.local_table import OwnTable
@@ -104,7 +103,7 @@ class Patients:
         for other, given in changed.items():
             stored.setdefault(own, {})[other] = stored.setdefault(other, {})[own] = given
         if changed:
-            write_atomically(_answers_file(private), json.dumps(stored, ensure_ascii=False), mode=PRIVATE, durable=True)
+            write_json(_answers_file(private), stored, durable=True, ensure_ascii=False)
 
     def is_other_population(self, earlier: PastAnalysis) -> bool:
         """Return whether an earlier analysis names a different patient population, not known to overlap with this."""
@@ -307,7 +306,4 @@ def _stored_answers(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
 
     If the file is lost, the result is empty and the questions are asked again.
     """
-    try:
-        return dict(json.loads(_answers_file(private).read_text(encoding="utf-8")))
-    except (FileNotFoundError, ValueError):
-        return {}
+    return read_cache(_answers_file(private), json_object, {})

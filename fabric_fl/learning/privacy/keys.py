@@ -73,9 +73,17 @@ def has_declaring_key(private: Path) -> bool:
     return (private / DECLARING_KEY).exists()
 
 
+def read_key(file: Path) -> bytes:
+    """Return the key in a file, or raise an error if it is damaged (FL-SECRET-DAMAGED)."""
+    return _parsed_key(file.read_bytes(), file)
+
+
 def _read_or_create_key(file: Path) -> bytes:
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    stored = read_or_create_secret(file, lambda: secrets.token_hex(_BYTES).encode())
+    return _parsed_key(read_or_create_secret(file, lambda: secrets.token_hex(_BYTES).encode()), file)
+
+
+def _parsed_key(stored: bytes, file: Path) -> bytes:
     with suppress(ValueError):
         if len(key := bytes.fromhex(stored.decode())) >= _BYTES:
             return key

@@ -6,7 +6,6 @@ that address, and has never moved. `plan.listen` gives other listening addresses
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator
 from dataclasses import replace
 
@@ -26,7 +25,8 @@ from fabric_fl.network.fabric.topology import (
 )
 from fabric_fl.network.plan import Plan
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import write_json
 from hlf.osutil.tunnel import is_this_machine
 
 
@@ -49,7 +49,7 @@ def write_placements(plan: Plan, layout: Layout) -> None:
             placements[node.name] = placement.to_json()
     if placements or layout.placements.exists():
         make_private(layout.root)
-        write_atomically(layout.placements, json.dumps(placements, indent=2) + "\n")
+        write_json(layout.placements, placements, mode=READABLE, indent=2)
 
 
 def _is_for_this_machine(authority: Authority, plan: Plan, layout: Layout) -> bool:

@@ -11,6 +11,7 @@ from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.topology import Topology
 from hlf.mspdir import write_private
+from hlf.osutil.json_files import json_object, read_json
 from hlf.osutil.tunnel import (
     EXEMPTION_VARIABLES,
     PROXY_VARIABLES,
@@ -83,4 +84,4 @@ def proxy_environment(layout: Layout) -> dict[str, str]:
 
 
 def _read(layout: Layout) -> dict[str, dict[str, str]]:
-    return json.loads(layout.proxy.read_text()) if layout.proxy.exists() else {}
+    return read_json(layout.proxy, json_object, missing={})

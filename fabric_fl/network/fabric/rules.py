@@ -8,7 +8,6 @@ definition, and that of an upgrade which awaits its majority.
 from __future__ import annotations
 
 import configparser
-import json
 import shlex
 import shutil
 import subprocess
@@ -16,6 +15,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import partial
+from operator import itemgetter
 from pathlib import Path
 
 import hlf
@@ -25,7 +25,8 @@ from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import VERSION, Package, package
 from fl_chaincode import release
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import read_json, write_json
 
 _PACKAGE = "package.tgz"
 _MAIN = "import sys\n\nfrom fl_chaincode.__main__ import main\n\nsys.exit(main())\n"
@@ -94,15 +95,15 @@ def load_served(home: Home, name: str) -> Served:
     layout = Layout.of(home)
     if not _record(layout).exists():
         save_served(home, Served(_rules_without_copy(home, name) or Rules.installed(name)))
-    record = json.loads(_record(layout).read_text())
+    current, upgrade, python = read_json(_record(layout), itemgetter("current", "upgrade", "python"))
 
     def rules(digest: str | None) -> Rules | None:
         if digest is None:
             return None
         stored = Package.read(layout.contracts / digest / _PACKAGE)
-        return Rules(stored, record["python"] if stored.version == VERSION else "")
+        return Rules(stored, python if stored.version == VERSION else "")
 
-    return Served(rules(record["current"]), rules(record["upgrade"]))
+    return Served(rules(current), rules(upgrade))
 
 
 def save_served(home: Home, served: Served) -> None:
@@ -116,7 +117,7 @@ def save_served(home: Home, served: Served) -> None:
         "upgrade": served.upgrade and served.upgrade.package.source,
         "python": served.current.python if served.current else "",
     }
-    write_atomically(_record(layout), json.dumps(record, indent=2) + "\n", durable=True)
+    write_json(_record(layout), record, mode=READABLE, durable=True, indent=2)
 
 
 def delete_unused_copies(home: Home, served: Served) -> None:

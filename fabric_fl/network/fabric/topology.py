@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Self, TypeVar
@@ -10,7 +9,8 @@ from typing import Any, Self, TypeVar
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Address, Consortium
 from fabric_fl.network.fabric.layout import Layout
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import json_object, read_json, write_json
 from hlf.osutil.ports import free_ports
 
 ORDERER_ORGANISATION = "orderer"
@@ -227,12 +227,13 @@ def local_ports(consortium: Consortium) -> list[str]:
 def load_topology(consortium: Consortium, layout: Layout) -> Topology:
     """Return the topology of the network in a directory, with every port decided."""
     usual = Topology.of(consortium, assign_ports(layout, consortium))
-    records = json.loads(layout.placements.read_text()) if layout.placements.exists() else {}
+    placements: dict[str, Placement] = read_json(
+        layout.placements, lambda nodes: {name: Placement.from_json(each) for name, each in nodes.items()}, missing={}
+    )
 
     def placed(nodes: tuple[_Node, ...]) -> tuple[_Node, ...]:
         return tuple(
-            replace(node, placement=Placement.from_json(records[node.name])) if node.name in records else node
-            for node in nodes
+            replace(node, placement=placements[node.name]) if node.name in placements else node for node in nodes
         )
 
     orderers = placed(usual.orderers)
@@ -244,10 +245,10 @@ def load_topology(consortium: Consortium, layout: Layout) -> Topology:
 def known_orderers(layout: Layout, *further: Address) -> list[Address]:
     """Return all addresses that the channel's orderers are known to have had, after recording `further` ones."""
     path = layout.known_orderers
-    known = list(map(Address.parse, json.loads(path.read_text()))) if path.exists() else []
+    known: list[Address] = read_json(path, lambda texts: list(map(Address.parse, texts)), missing=[])
     if new := [address for address in dict.fromkeys(further) if address not in known]:
         make_private(layout.root)
-        write_atomically(path, json.dumps(list(map(str, known + new)), indent=2) + "\n")
+        write_json(path, list(map(str, known + new)), mode=READABLE, indent=2)
     return known + new
 
 
@@ -258,14 +259,14 @@ def assign_ports(layout: Layout, consortium: Consortium, *further: str) -> dict[
     `further` names other endpoints that need a port.
     """
     names = [*local_ports(consortium), *further]
-    known: dict[str, int] = json.loads(layout.ports.read_text()) if layout.ports.exists() else {}
+    known: dict[str, int] = read_json(layout.ports, json_object, missing={})
     missing = [name for name in names if name not in known]
     if missing:
         taken = {*known.values(), *(address.port for address in consortium.addresses().values())}
         fresh = [port for port in free_ports(len(missing) + len(taken)) if port not in taken]
         known |= dict(zip(missing, fresh, strict=False))
         make_private(layout.root)
-        write_atomically(layout.ports, json.dumps(known, indent=2) + "\n")
+        write_json(layout.ports, known, mode=READABLE, indent=2)
     return {name: known[name] for name in names}
 
 

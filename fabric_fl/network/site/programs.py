@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field
@@ -12,7 +11,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkError
 from fabric_fl.network.plan import load
 from fabric_fl.network.program import Program
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 
 MONITOR, OFF = "127.0.0.1:9686", "off"
 """The usual address of /healthz and /metrics, and the value that turns them off."""
@@ -45,20 +44,17 @@ class ServiceSettings:
         Raises:
             NetworkError: The file is damaged.
         """
-        try:
-            saved = json.loads((home.root / SETTINGS_FILE).read_text(encoding="utf-8"))
-            return cls(**saved | {"writable": tuple(saved["writable"])})
-        except FileNotFoundError:
-            return None
-        except (OSError, ValueError, LookupError, TypeError) as error:
-            remedy = f"Delete it, and run {home.command('network', 'service')} again."
-            raise NetworkError(f"{home.root / SETTINGS_FILE} cannot be read: {error}", remedy=remedy) from error
+        return read_json(
+            home.root / SETTINGS_FILE,
+            lambda saved: cls(**saved | {"writable": tuple(saved["writable"])}),
+            missing=None,
+            error=NetworkError,
+            remedy=f"Delete it, and run {home.command('network', 'service')} again.",
+        )
 
     def save(self, home: Home) -> None:
         """Write the settings, for their owner only: a proxy's address may contain a password."""
-        write_atomically(
-            home.root / SETTINGS_FILE, json.dumps(asdict(self), indent=2) + "\n", mode=PRIVATE, durable=True
-        )
+        write_json(home.root / SETTINGS_FILE, asdict(self), durable=True, indent=2)
 
 
 def is_service_program(name: str) -> bool:

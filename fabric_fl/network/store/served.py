@@ -11,7 +11,6 @@ lose its port.
 
 from __future__ import annotations
 
-import json
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -30,7 +29,8 @@ from fabric_fl.network.fabric.topology import Placement, names_of
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.program import Program
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.json_files import json_object, read_json, write_json
 from hlf.osutil.ports import free_ports, is_free
 from hlf.profile import ParticipantFile, ProfileError
 
@@ -121,7 +121,7 @@ def decide_stores(plan: Plan, home: Home) -> None:
     for store in served_stores(plan, home):
         quotas = {guest.msp_id: guest.quota_gb * 10**9 for guest in hosted_guests(plan, store.organisation.msp_id)}
         make_private(folder := Layout.of(home).node(store.name))
-        write_atomically(folder / _GUESTS, json.dumps(quotas))
+        write_json(folder / _GUESTS, quotas, mode=READABLE)
 
 
 def hosted_guests(plan: Plan, operator: str) -> list[Guest]:
@@ -187,10 +187,10 @@ def _path(home: Home) -> Path:
 
 def _read(home: Home) -> dict[str, Any]:
     if _path(home).exists():
-        return dict(json.loads(_path(home).read_text()))
+        return read_json(_path(home), json_object)
     return {"is_automatic": not home.record.exists(), "served": {}, "external": {}, "busy": {}}
 
 
 def _write(home: Home, record: dict[str, Any]) -> None:
     make_private(_path(home).parent)
-    write_atomically(_path(home), json.dumps(record, indent=2) + "\n")
+    write_json(_path(home), record, mode=READABLE, indent=2)

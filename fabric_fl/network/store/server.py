@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import asyncio
 import errno
-import json
 import logging
 import re
 import ssl
@@ -28,6 +27,7 @@ from fabric_fl.network.errors import NetworkError, PortTakenError
 from fabric_fl.network.store.guest_uploads import GuestFolder, QuotaExceededError, WrongContentError
 from fabric_fl.network.store.readers import Readers
 from hlf.identity import Identity
+from hlf.osutil.json_files import json_object, read_json
 from hlf.profile import ConnectionProfile
 
 _PATH = re.compile(
@@ -122,7 +122,7 @@ class _Store:
 
     async def write(self, request: web.Request) -> web.StreamResponse:
         path, senders = _parse_path(request), [reader.msp_id for reader in request[_READER]]
-        quotas = json.loads(self._quotas.read_text()) if self._quotas is not None else {}
+        quotas = read_json(self._quotas, json_object) if self._quotas is not None else {}
         if (guest := path["guest"]) not in senders or guest not in quotas:
             raise web.HTTPForbidden(text=f"{' or '.join(senders)} may not upload to this address.")
         async with self._turns[guest]:  # Limit the parts that one guest has in memory at a time.

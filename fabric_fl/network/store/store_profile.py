@@ -6,7 +6,6 @@ perhaps credentials for buckets.
 
 from __future__ import annotations
 
-import json
 import os
 from contextlib import suppress
 from pathlib import Path
@@ -17,7 +16,7 @@ from fabric_fl.network.plan import Plan
 from fabric_fl.network.store.served import ServedStore, served_stores
 from hlf.clientfiles import write_participant_file
 from hlf.mspdir import make_private
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_object, read_json, write_json
 from hlf.profile import ParticipantFile, ProfileError
 
 
@@ -46,10 +45,10 @@ def write_store_profiles(plan: Plan, home: Home) -> None:
     for store in served_stores(plan, home):
         own, folder = home.organisation(store.organisation.name), store_profile(Layout.of(home), store)
         make_private(folder)
-        connection = json.loads((own / "connection.json").read_text())
+        connection = read_json(own / "connection.json", json_object)
         for authority in connection["certificateAuthorities"].values():
             authority.pop("registrar", None)
-        write_atomically(folder / "connection.json", json.dumps(connection, indent=2) + "\n", mode=PRIVATE)
+        write_json(folder / "connection.json", connection, indent=2)
         names = (store.organisation.msp_id, plan.consortium.channel, plan.consortium.chaincode)
         write_participant_file(folder, *names, stores={}, store=str(blobs_folder(home, store)), readers=_readers(own))
         if not (folder / "msp").is_symlink():  # A copy would miss the renewals.

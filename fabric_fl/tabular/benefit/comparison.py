@@ -7,12 +7,11 @@ squared errors on the same records, and gives a confidence interval for their me
 from __future__ import annotations
 
 import hashlib
-import json
 import logging
 import math
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 import numpy as np
 
@@ -25,7 +24,7 @@ from fabric_fl.notices import warn
 from fabric_fl.tabular.benefit.holdout_predictions import HALF, Float64, HoldoutPredictions
 from fabric_fl.tabular.benefit.local_baseline import Ridge
 from fabric_fl.tabular.benefit.paired_test import Differences
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import json_object, read_cache, write_json
 
 logger = logging.getLogger(__name__)
 
@@ -98,16 +97,16 @@ class Comparison:
 
     def keep(self, private: Path) -> None:
         """Save this comparison of the federated and the local model as JSON in the organisation's private folder."""
-        write_atomically(private / self.task / _FILE, json.dumps(asdict(self), ensure_ascii=False), mode=PRIVATE)
+        write_json(private / self.task / _FILE, asdict(self), ensure_ascii=False)
 
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
         """Load the saved comparison of a task's federated model with the local model; None if missing or unreadable."""
-        try:
-            record = json.loads((private / task / _FILE).read_text(encoding="utf-8"))
-            return cls(**record | {name: Scored(**record[name]) for name in ("common", "own", "usual")})
-        except (OSError, ValueError, KeyError, TypeError):
-            return None
+        return read_cache(private / task / _FILE, cls._from_json, None)
+
+    @classmethod
+    def _from_json(cls, record: Any) -> Self:
+        return cls(**record | {name: Scored(**record[name]) for name in ("common", "own", "usual")})
 
 
 def compare(
@@ -242,15 +241,12 @@ def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec 
         truth = np.round(truth * scale + center, 6)
     records = hashlib.sha256(np.ascontiguousarray(truth).tobytes()).hexdigest()
     file = private / _TRIED_FILE
-    try:
-        known = json.loads(file.read_text(encoding="utf-8"))
-    except (OSError, ValueError):
-        known = {}
+    known: dict[str, list[str]] = read_cache(file, json_object, {})
     tasks = known.setdefault(records, [])
     if task not in tasks:
         tasks.append(task)
         try:
-            write_atomically(file, json.dumps(known), mode=PRIVATE)
+            write_json(file, known)
         except OSError as error:
             warn(logger, "FL-WARN-PRIVATE-FOLDER", "cannot record that %s was tried: %s", task, error)
     return int(tasks.index(task)) + 1

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import astuple, fields
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -29,7 +30,7 @@ from fabric_fl.tabular.benefit.holdout_predictions import HoldoutPredictions
 from fabric_fl.tabular.benefit.paired_test import Differences
 from fabric_fl.tasks.taskgroup import BENEFIT, benefit_id, question_name
 from fl_chaincode.records import Task
-from hlf.osutil.atomic_write import PRIVATE, write_atomically
+from hlf.osutil.json_files import read_json, write_json
 
 SHARED = ("trainers", "validators", "q", "patience_s", "horizon_rounds", "purpose")
 """The fields that a follow-up task copies from the task before it."""
@@ -135,7 +136,7 @@ def prepare(private: Path, benefit_task: Task, predictions: HoldoutPredictions |
             notice = f"Your organisation's held-out records add nothing to the benefit: {error.message}."
     _raise_if_error(notice)
     file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_atomically(file, json.dumps(astuple(sums)), mode=PRIVATE, durable=True)
+    write_json(file, astuple(sums), durable=True)
     return notice
 
 
@@ -150,12 +151,12 @@ def saved_sums(private: Path, task: TrainingTask) -> list[float]:
     Raises:
         DataError: `prepare` has not saved them for this task, or the file is unreadable.
     """
-    try:
-        written: list[float] = json.loads((private / task.id / _FILE).read_text(encoding="utf-8"))
-    except (OSError, ValueError) as error:
+    file = private / task.id / _FILE
+    command = f"`fabric-fl participant run {question_name(task.id, BENEFIT)} --data FILE`"
+    if not file.exists():
         raise DataError(
-            "the models were not compared here yet",
-            code="FL-DATA-FILE",
-            remedy=f"As before, run `fabric-fl participant run {question_name(task.id, BENEFIT)} --data FILE`.",
-        ) from error
-    return written
+            "the models were not compared here yet", code="FL-DATA-FILE", remedy=f"As before, run {command}."
+        )
+    error = partial(DataError, code="FL-DATA-FILE")
+    remedy = f"Restore it from a backup. Or delete it, and run {command}."
+    return read_json(file, lambda sums: [float(each) for each in sums], error=error, remedy=remedy)

@@ -71,14 +71,14 @@ def test_job_lock_is_reentrant(tmp_path):
 def test_job_that_is_still_recording_itself_is_not_mistaken_for_the_previous_one(other, tmp_path, monkeypatch):
     other.kill()
     other.wait()
-    write, seen = lock.write_atomically, []
+    write, seen = lock.write_json, []
 
     def slow_write(*arguments, **options):
         seen.append(pool.submit(running_job, tmp_path, "heart"))
         time.sleep(0.2)
         write(*arguments, **options)
 
-    monkeypatch.setattr(lock, "write_atomically", slow_write)
+    monkeypatch.setattr(lock, "write_json", slow_write)
     with ThreadPoolExecutor(1) as pool, job_lock(tmp_path, "heart"):
         assert seen[0].result().process == os.getpid()
 

@@ -133,3 +133,14 @@ def test_a_history_of_an_earlier_release_stops_nothing_and_none_is_searched_for_
         monkeypatch.setattr(AnalysisHistory, "known_tasks", lambda self: searches.append(self) or search(self))
         me.column_statistics("accepted", table, masking=False, accept="forgotten-tasks")
     assert len(searches) < 6  # the number of forgotten tasks
+
+
+def test_a_folder_of_0_6_0_knows_a_task_to_which_it_has_added_nothing(tmp_path):
+    data = tables() | {"West": tables(records=5)["North"]}
+    with network_in_memory(tmp_path, said := [], names=list(data)) as network:
+        network.column_statistics("january", data)
+        (network["West"].private / "studies/earlier/january.known").unlink()  # 0.6.0 wrote no such mark.
+
+        network.column_statistics("june", data)
+
+    assert not any(OLDER in each for each in said)

@@ -1,5 +1,6 @@
 """Revoked data reach no round, in whatever form a job gets them."""
 
+import hmac
 from contextlib import closing
 
 import numpy as np
@@ -176,3 +177,22 @@ def test_the_holdout_of_an_organisation_with_devices_is_checked(tmp_path, said, 
         me.create_task("study", describe_mlp([4, 1]), rounds=1)
         with pytest.raises(fl.FabricFLError, match=f"held-out records are those of {REVOKED}"):
             require_ready(me._member.job("study"))
+
+
+def test_a_frame_is_not_hashed_for_an_unrelated_declaration(me, monkeypatch):
+    me.declare("care", MARCH)
+    monkeypatch.setattr(pd.DataFrame, "to_csv", lambda *_, **__: pytest.fail("it was hashed"))
+    frame = pd.DataFrame({"age": np.arange(77.0)})
+
+    assert train(me, frame).number == 3
+    me.column_statistics("ages", frame, masking=False)
+
+
+def test_a_large_frame_has_the_digest_of_its_whole_text(me):
+    frame = pd.DataFrame({"town": "Köln,\r\n", "day": pd.Timestamp("2020-01-01")}, range(50_010))
+    frame.loc[50_005, "day"] += pd.Timedelta(hours=1)  # pandas writes 50,000 of these rows at a time.
+
+    (digest,) = possible_digests(frame, me.private)
+
+    key = bytes.fromhex((me.private / "declarations.key").read_text())
+    assert digest == hmac.digest(key, frame.to_csv(index=False).encode(), "sha256").hex()

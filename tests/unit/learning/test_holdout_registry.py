@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+from fabric_fl import FabricFLError
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.tabular.holdout_registry import FirstSchemas
 from fabric_fl.tabular.local_table import OwnTable
@@ -51,4 +52,7 @@ def test_table_that_fits_no_earlier_schema_gets_a_new_holdout(patients: Path, tm
     assert held_out(patients, tmp_path, MORE) == held_out(patients, None, MORE)
     assert list(FirstSchemas(tmp_path))[1:] == [MORE]
     (tmp_path / ".holdouts").write_text("torn")
+    with pytest.raises(FabricFLError, match="holdouts cannot be read"):
+        held_out(patients, tmp_path, MORE)
+    (tmp_path / ".holdouts").unlink()  # as the error advises
     assert held_out(patients, tmp_path, MORE) == held_out(patients, None, MORE)

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl._terminal import json_text
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_json, with_output
 from fabric_fl.cli.support.printed_commands import remember, remember_arguments, runnable
@@ -242,7 +243,7 @@ def read(file: Path, schema: Path, reading: ReadingOptions) -> None:
         click.echo(note, err=True)
     before = "["
     for record in table.records():
-        click.echo(before + json.dumps(record, ensure_ascii=False, sort_keys=True), nl=False)
+        click.echo(before + json_text(record, sort_keys=True), nl=False)
         before = ",\n"
     click.echo("]" if before != "[" else "[]")
 
@@ -566,7 +567,7 @@ def sent(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def forget(name: str, profile: Path, out: Output) -> None:
-    """Erase a patient from what your organisation keeps of earlier analyses.
+    """Erase a patient from what this folder of your organisation keeps of earlier analyses.
 
     NAME is the patient's name or number in the column that the schema calls `group`. Remove the patient from your own
     files first. A stored copy without such a column is deleted as a whole. Totals that were sent do not change.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import dataclasses
-import json
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
@@ -11,6 +10,7 @@ from typing import Any
 
 import click
 
+from fabric_fl._terminal import json_text
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -96,4 +96,4 @@ def _parse_field_filters(where: tuple[str, ...]) -> dict[str, str | int]:
 
 
 def _to_json_line(record: Mapping[str, Any]) -> str:
-    return json.dumps(record, sort_keys=True, ensure_ascii=False)
+    return json_text(record, sort_keys=True)

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
 
+from fabric_fl._terminal import json_text, table_line, width_of
 from fabric_fl.cli.support.output import chosen_format, with_json
 from fabric_fl.cli.support.revocation_warning import warn_revoked
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -89,7 +89,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
     else:
         value = {"task": task, "model": wanted, "digest": digest, **as_json(report)}
         value |= {} if answer is None else {"answer": answer.lead, "cautions": list(answer.cautions)}
-        click.echo(json.dumps(value, indent=2, ensure_ascii=False))
+        click.echo(json_text(value, indent=2))
 
 
 def as_json(report: Report) -> dict[str, Any]:
@@ -124,13 +124,12 @@ def table(header: Sequence[str], lines: Sequence[Sequence[str]]) -> Iterator[str
     """
     rows = [tuple(header), *lines]
     widths = [
-        max(len(row[place]) for row in rows if not _is_note_after_dash(row, place)) for place in range(len(header))
+        max(width_of(row[place]) for row in rows if not _is_note_after_dash(row, place)) for place in range(len(header))
     ]
     # The first column and those with intervals ("1.2 to 3.4") are aligned on the left.
-    words = [place == 0 or any(" to " in row[place] for row in lines) for place in range(len(header))]
+    numbers = [place for place in range(1, len(header)) if not any(" to " in row[place] for row in lines)]
     for row in rows:
-        cells = zip(row, widths, words, strict=True)
-        yield "  ".join(cell.ljust(width) if left else cell.rjust(width) for cell, width, left in cells).rstrip()
+        yield table_line(row, widths, numbers)
 
 
 def _is_note_after_dash(row: Sequence[str], place: int) -> bool:

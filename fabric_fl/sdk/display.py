@@ -6,6 +6,8 @@ import html
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 
+from fabric_fl._terminal import table_line, width_of
+
 
 class PrintableTable(ABC):
     """Base class of objects that print as a table with notes, as text and as HTML."""
@@ -34,10 +36,8 @@ class PrintableTable(ABC):
 
 def aligned(headings: Sequence[str], rows: Sequence[Sequence[str]]) -> list[str]:
     """Return a table's lines: the first column aligned on the left, and the others on the right."""
-    widths = [max(map(len, column)) for column in zip(headings, *rows, strict=True)]
-    return [
-        "  ".join([first.ljust(widths[0]), *map(str.rjust, others, widths[1:])]) for first, *others in (headings, *rows)
-    ]
+    widths = [max(map(width_of, column)) for column in zip(headings, *rows, strict=True)]
+    return [table_line(row, widths, range(1, len(widths))) for row in (headings, *rows)]
 
 
 Printed = PrintableTable

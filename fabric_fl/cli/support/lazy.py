@@ -13,6 +13,7 @@ from typing import Any
 
 import click
 
+from fabric_fl._terminal import escape_unprintable_output
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.printed_commands import REPEAT_BELOW, remember_words, same_command, with_runnable
 from fabric_fl.cli.support.remedies import remedy
@@ -20,10 +21,25 @@ from fabric_fl.errors import FabricFLError
 
 
 @contextmanager
+def _explaining_denied_access() -> Iterator[None]:
+    try:
+        yield
+    except PermissionError as error:
+        if error.filename is None:
+            raise
+        raise FabricFLError(
+            f"your user has no access to {error.filename}",
+            code="FL-FILE-ACCESS",
+            remedy="Run the command as the owner of that folder, or ask the owner for access.",
+        ) from error
+
+
+@contextmanager
 def handle_errors(status: int = 1) -> Iterator[None]:
     """Catch a `FabricFLError` in the context, print its code, message and remedy to stderr, and exit with `status`."""
     try:
-        yield
+        with _explaining_denied_access():
+            yield
     except FabricFLError as error:
         click.echo(f"error {error.code}: {error.message}", err=True)
         click.echo(_advice(error), err=True)
@@ -72,6 +88,7 @@ class LazyGroup(Group):
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         """Parse the command line, and keep its words for an error that says how to repeat it."""
+        escape_unprintable_output()  # before `--help` prints anything
         remember_words(ctx, args)
         return super().parse_args(ctx, args)
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-import json
 import logging
+import sys
 from typing import Any
+
+from fabric_fl._terminal import json_text
 
 _FIELDS = ("code", "task", "round", "function", "organisation", "transaction")
 """Optional attributes of a log record that the JSON output includes."""
@@ -24,7 +26,7 @@ class JSONFormatter(logging.Formatter):
         value |= {name: attribute for name in _FIELDS if (attribute := getattr(record, name, None)) is not None}
         if record.exc_info:
             value["exception"] = self.formatException(record.exc_info)
-        return json.dumps(value, ensure_ascii=False)
+        return json_text(value, sys.stderr)
 
 
 def configure(form: str, *, verbose: bool) -> None:

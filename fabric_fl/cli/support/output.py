@@ -3,24 +3,21 @@
 from __future__ import annotations
 
 import itertools
-import json
 import re
 import shutil
 import sys
-import textwrap
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, TypeVar
 
 import click
 from click.core import ParameterSource
 
+from fabric_fl._terminal import GAP, json_text, table_line, width_of, wrapped
 from fabric_fl.cli.support.names import echo, with_names
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _JSON = "fabric_fl.json"
-_GAP = 2
-"""Blanks between two columns."""
 _MIN_COLUMN_WIDTH = 12
 """Columns are not narrowed below this width to fit a terminal."""
 _COMMA = re.compile(r",(?=\S)")
@@ -53,11 +50,11 @@ class Output:
 
     def value(self, value: Any) -> None:
         """Print a value to stdout as indented JSON."""
-        click.echo(json.dumps(value, indent=2, sort_keys=True, ensure_ascii=False))
+        click.echo(json_text(value, indent=2, sort_keys=True))
 
     def line(self, text: str, value: Any) -> None:
         """Print one item of a stream of results: `text`, or in JSON mode `value` on a single line."""
-        click.echo(json.dumps(value, sort_keys=True, ensure_ascii=False) if self.is_json else with_names(text))
+        click.echo(json_text(value, sort_keys=True) if self.is_json else with_names(text))
 
 
 def aligned(rows: Sequence[Sequence[object]], width: int | None = None) -> list[str]:
@@ -69,11 +66,11 @@ def aligned(rows: Sequence[Sequence[object]], width: int | None = None) -> list[
             cells wrap within their column.
     """
     cells = [[_format_cell(value) for value in row] for row in rows]
-    widths = [max(len(row[index]) for row in cells) for index in range(len(cells[0]))]
+    widths = [max(width_of(row[index]) for row in cells) for index in range(len(cells[0]))]
     if width is None:
         width = shutil.get_terminal_size().columns if sys.stdout.isatty() else 0
     if width:
-        _narrow(widths, width - _GAP * (len(widths) - 1))
+        _narrow(widths, width - GAP * (len(widths) - 1))
     return [line for row in cells for line in _wrap_row(row, widths)]
 
 
@@ -91,13 +88,10 @@ def _narrow(widths: list[int], room: int) -> None:
 
 def _wrap_row(row: Sequence[str], widths: Sequence[int]) -> list[str]:
     columns = [
-        [cell] if len(cell) <= size else textwrap.wrap(_COMMA.sub(", ", cell), size, break_on_hyphens=False)
+        [cell] if width_of(cell) <= size else wrapped(_COMMA.sub(", ", cell), size)
         for cell, size in zip(row, widths, strict=True)
     ]
-    return [
-        (" " * _GAP).join(part.ljust(size) for part, size in zip(parts, widths, strict=True)).rstrip()
-        for parts in itertools.zip_longest(*columns, fillvalue="")
-    ]
+    return [table_line(parts, widths) for parts in itertools.zip_longest(*columns, fillvalue="")]
 
 
 def _format_cell(value: object) -> str:

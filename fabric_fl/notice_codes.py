@@ -196,6 +196,8 @@ MEANINGS = {
     "FL-WARN-NOT-DELETED": "Files of old rounds stay in your store, and take disk space.",
     "FL-WARN-PRIVATE-FOLDER": "A file in your private folder cannot be read or written. Check the disk and the "
     "folder's permissions.",
+    "FL-WARN-READABLE-KEYS": "Every user of this machine can read your keys, and so act as your organisation, or "
+    "unmask its updates.",
     "FL-WARN-LEDGER-OUTAGE": "The ledger does not answer, and the job waits for it. `fabric-fl doctor` looks for the "
     "cause.",
     "FL-WARN-CONFLICTS": "Another organisation keeps changing records that your call reads, so it must be repeated.",

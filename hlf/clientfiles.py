@@ -102,6 +102,7 @@ def write_participant_file(
     spent: str = "",
     keep: str = "horizon",
     readers: Sequence[str] = (),
+    upload_quota_gb: int = 0,
 ) -> None:
     """Write participant.json, the file beside an organisation's connection profile that holds fabric-fl's settings.
 
@@ -120,6 +121,7 @@ def write_participant_file(
         keep: How long the store keeps blobs. "all" keeps them for ever. With "horizon", those from before a task's last
             `horizon_rounds` models may be deleted, except for the initial and the best model.
         readers: MSP ids of further organisations of the channel that may read the store.
+        upload_quota_gb: How much the organisation's jobs on other machines may keep in the store.
     """
     record = {
         "schema": 1,  # the version of this file's format
@@ -133,6 +135,7 @@ def write_participant_file(
         "least": DEFAULT_MIN_COUNT,
         **({"spent": spent} if spent else {}),
         **({"readers": list(readers)} if readers else {}),
+        **({"upload_quota_gb": upload_quota_gb} if upload_quota_gb else {}),
     }
     # Only the owner may read the file, because store credentials may be added to it later.
     write_json(folder / "participant.json", record, indent=2, sort_keys=True)

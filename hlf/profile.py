@@ -99,6 +99,7 @@ class ParticipantFile:
         approval_for_programs: Whether the organisation's Python programs also need approval: `"approval": "always"`.
         free_after_days: Days after which `participant serve` frees an ended task's files. None for never.
         readers: MSP IDs of further organisations of the channel that may read the store and the web interface.
+        upload_quota_gb: How much the organisation's jobs on other machines may keep in the store. With 0, none uploads.
     """
 
     msp_id: str
@@ -119,6 +120,7 @@ class ParticipantFile:
     approval_for_programs: bool = False
     free_after_days: int | None = None
     readers: tuple[str, ...] = ()
+    upload_quota_gb: int = 0
 
     @property
     def others(self) -> dict[str, str]:
@@ -155,6 +157,7 @@ class ParticipantFile:
                 "approval",
                 "free_after_days",
                 "readers",
+                "upload_quota_gb",
             ),
         )
         schema = fields["schema"].integer(0, 2**53)
@@ -189,6 +192,7 @@ class ParticipantFile:
             approval_for_programs=approval == "always",
             free_after_days=fields["free_after_days"].integer(1, 36_500) if "free_after_days" in fields else None,
             readers=tuple(reader.string(r"[^\s,]+", "an MSP id") for reader in readers),
+            upload_quota_gb=fields["upload_quota_gb"].integer(0, 10**6) if "upload_quota_gb" in fields else 0,
         )
 
 

@@ -162,7 +162,7 @@ def _lock_folder(folder: Path) -> IO[bytes]:
     Windows cannot rename it, so there a folder never counts as stale.
     """
     lock = (folder / f"{_LOCK}-new").open("wb")
-    portability.lock(lock, wait=False)
+    portability.lock_if_possible(lock, wait=False)
     if portability.is_posix():
         (folder / f"{_LOCK}-new").rename(folder / _LOCK)
     return lock

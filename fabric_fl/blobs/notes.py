@@ -10,13 +10,13 @@ from __future__ import annotations
 import hashlib
 import logging
 from collections.abc import Callable
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from fabric_fl.aggregation.files import open_blob
 from fabric_fl.blobs.local import MODE, Directory
 from hlf.osutil import http_client
 from hlf.osutil.atomic_write import write_atomically
+from hlf.osutil.portability import set_mode
 
 if TYPE_CHECKING:
     from fabric_fl.blobs.remote import Remote
@@ -83,8 +83,7 @@ class Note:
             file = self._place.root / self._name
             file.parent.mkdir(parents=True, exist_ok=True)
             write_atomically(file, content, mode=MODE, durable=durable)
-            with suppress(OSError):  # The umask may have removed the group's right to read.
-                file.chmod(MODE)
+            set_mode(file, MODE)  # The umask may have removed the group's right to read.
         else:
             self._place._pipe(*self._remote_file(self._place), content)
         return len(content)
@@ -93,8 +92,7 @@ class Note:
         if isinstance(self._place, Directory):
             (self._place.root / self._name).unlink(missing_ok=True)
         else:
-            filesystem, path = self._remote_file(self._place)
-            filesystem.rm_file(path)
+            self._place._remove(*self._remote_file(self._place))
 
     def _remote_file(self, place: Remote) -> tuple[Any, str]:
         filesystem, root = place._place

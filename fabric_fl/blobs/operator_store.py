@@ -1,5 +1,7 @@
 """The blob store of a guest, a member without servers, which uploads to another member, its operator.
 
+A job on another machine uploads to its own organisation's store in the same way, and may also delete there.
+
 Each PUT carries one part with `Content-Range: bytes FIRST-LAST/SIZE`, or `bytes */SIZE` to ask where to continue. The
 server (`network.store.server`) answers 200 once it has the blob, and otherwise 202 with the position in
 `Upload-Offset`.
@@ -27,6 +29,9 @@ _MAX_REASON_BYTES = 200
 
 class OperatorStore(WebServer):
     """A web server that also takes this organisation's uploads. An upload that broke continues where it stopped."""
+
+    _IF_FULL = "Ask your operator to raise your `quota_gb` in its consortium.yaml, or to delete old blobs."
+    _IF_FORBIDDEN = "Ask your operator to run `fabric-fl consortium follow`."
 
     def _send(self, digest: str, source: Path | bytes, size: int) -> Iterator[int]:
         """Upload what the store lacks of a blob, and yield the size of each part except the last."""
@@ -61,15 +66,30 @@ class OperatorStore(WebServer):
         if error.status == http.HTTPStatus.INSUFFICIENT_STORAGE:
             return StoreFullError(
                 f"the blob store {self} is full: {error.message}",
-                remedy="Ask your operator to raise your `quota_gb` in its consortium.yaml, or to delete old blobs. "
-                "Then run the command again: it continues where it stopped.",
+                remedy=f"{self._IF_FULL} Then run the command again: it continues where it stopped.",
             )
         if error.status == http.HTTPStatus.FORBIDDEN:
             return StoreWaitError(
                 f"{self} does not let this organisation write",
-                remedy="Ask your operator to run `fabric-fl consortium follow`. A running job continues automatically.",
+                remedy=f"{self._IF_FORBIDDEN} A running job continues automatically.",
             )
         return StoreWaitError(f"{self} answers with status {error.status}: {error.message}")
+
+
+class OwnServerStore(OperatorStore):
+    """The store on the organisation's own server, as a job on another machine uses it."""
+
+    _IF_FULL = "Raise `upload_quota_gb` in your server's participant.json, or run `fabric-fl store free`."
+    _IF_FORBIDDEN = "Your server's participant.json needs `upload_quota_gb`, and this identity the role `trainer`."
+
+    def _remove(self, filesystem: Any, path: str) -> None:
+        sync(filesystem.loop, _delete, filesystem, path)
+
+
+async def _delete(filesystem: Any, url: str) -> None:
+    session = await filesystem.set_session()
+    async with session.delete(filesystem.encode_url(url), allow_redirects=False, **filesystem.kwargs) as answer:
+        answer.raise_for_status()
 
 
 async def _put(filesystem: Any, url: str, data: bytes, headers: dict[str, str], size: int) -> int | None:

@@ -318,7 +318,7 @@ class Remote:
         """Remove a blob, and its local copy."""
         self._forget(digest)
         try:
-            self._read(lambda filesystem, path: filesystem.rm_file(path), digest)
+            self._read(self._remove, digest)
         except BlobMissingError:
             return
         except BlobUnreachableError as error:
@@ -330,6 +330,9 @@ class Remote:
     def release(self, digest: str) -> None:
         """Evict the local copy, if there is one, from the operating system's page cache."""
         self._copies.release(digest)
+
+    def _remove(self, filesystem: Any, path: str) -> None:
+        filesystem.rm_file(path)
 
     def _forget(self, digest: str) -> None:
         """Abandon a blob's upload and download, and delete its local copy."""

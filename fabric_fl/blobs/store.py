@@ -71,7 +71,7 @@ class BlobStore:
         **options: Any,
     ) -> None:
         local, share = _LOCAL.fullmatch(str(url)), GUEST_URL.fullmatch(str(url))
-        self.operator = None if share is None else share["operator"]
+        self.operator = share["operator"] if share and share["operator"] != share["guest"] else None
         if local or "://" not in str(url):
             root = Path(local[1] if local else url)
             self._location, self._server = str(root.resolve()), ""
@@ -84,10 +84,10 @@ class BlobStore:
             self._location = str(url).partition("://")[2].rpartition("@")[2].rstrip("/")
             self._server = next((str(options[name]) for name in SERVER_OPTIONS if name in options), "")
             if str(url).startswith(("http://", "https://")):
-                from fabric_fl.blobs.operator_store import OperatorStore
+                from fabric_fl.blobs.operator_store import OperatorStore, OwnServerStore
                 from fabric_fl.blobs.web_server import WebServer
 
-                web = OperatorStore if share else WebServer
+                web = OperatorStore if self.operator else OwnServerStore if share else WebServer
                 self._place = web(str(url), cache, scratch, options, tls)
             else:
                 self._place = (Remote if driver_of(str(url)) is None else Bucket)(str(url), cache, scratch, options)

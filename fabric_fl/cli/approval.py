@@ -144,14 +144,15 @@ def decline(task: str, by: str, why: str, profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def withdraw(task: str, by: str, why: str, profile: Path, out: Output) -> None:
-    """Withdraw the approval for TASK. Nothing more is sent; totals that include your data do not change."""
+    """Withdraw the approval for TASK. Jobs that use this folder send nothing more; what was sent does not change."""
     from fabric_fl.reporting.withdrawal_text import TAKEN_BACK
     from fabric_fl.workspace.approvals import ON_PAPER, Approvals
     from fabric_fl.workspace.folder import Workspace
 
     decision = Approvals(Workspace(_organisation_folder(profile))).withdraw(task, by, ON_PAPER, why)
     out.text(
-        f"{_decision_line(decision)} {TAKEN_BACK} A running job stops automatically.", _approval_decision_json(decision)
+        f"{_decision_line(decision)} {TAKEN_BACK} A job that uses this folder stops automatically.",
+        _approval_decision_json(decision),
     )
 
 

@@ -207,7 +207,9 @@ def run(
         lines.show((of, number), f"{of}, round {number}: {step}")
 
     with (
-        job_lock(settings.private, task, _eprint if wait else None),
+        job_lock(
+            settings.private, task, _eprint if wait else None, advice="With --wait, the new job waits for it to end."
+        ),
         interruptible(task),
         ExitStack() as resources,
     ):

@@ -17,7 +17,7 @@ from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.data_identity import DataIdentity
 from fabric_fl.jobs.dismissal import Dismissal, Suspensions
 from fabric_fl.jobs.journal import Journal
-from fabric_fl.jobs.lost_state import LostState
+from fabric_fl.jobs.own_problems import OwnProblems
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.jobs.retry import LedgerOutage
@@ -151,7 +151,7 @@ class OrganisationContext:
         self.spending = Spending(self.msp_id, self.ledger, self.spent, self.notify)
         self.outage = LedgerOutage(self.ledger, self.notify)
         self.holdouts = HoldoutMemory(self.private)
-        self.lost_state = LostState(self.ledger, self.msp_id, self.private)
+        self.own_problems = OwnProblems(self.ledger, self.msp_id, self.private)
         self._sharers: list[str] = []
         self.use(self.trainer)
 
@@ -201,7 +201,7 @@ class OrganisationContext:
     def with_own_layers(self, model: CommittedModel) -> CommittedModel:
         """Return a shared model with this organisation's personalised layers inserted, if its task has any."""
         with contextlib.suppress(GatewayError):  # A model also predicts while the ledger cannot be reached.
-            self.lost_state.report(model.task, model.number, self.notify)
+            self.own_problems.before_using(model.task, model.number, self.notify)
         return replace(model, weights=with_own_layers(model.task, model.weights, self.private))
 
     def shares_store(self) -> bool:

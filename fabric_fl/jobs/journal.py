@@ -38,7 +38,7 @@ from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import sync
 from hlf.osutil.json_files import json_object, read_cache, read_json, write_json
-from hlf.osutil.portability import lock
+from hlf.osutil.portability import lock_if_possible
 
 __all__ = [
     "MODEL",
@@ -235,7 +235,12 @@ class Journal:
     def locked(self) -> Iterator[None]:
         """Hold an exclusive lock on the task's folder, so that two processes cannot both mask a round's update."""
         with writing(self._folder), (self._folder / "lock").open("w") as file:
-            lock(file, wait=True)
+            if not lock_if_possible(file, wait=True):
+                raise JournalError(
+                    f"the file system of {self._folder.parent} has no locks, which keep two jobs from using one mask",
+                    remedy="Mount it with locks: Lustre needs the option `flock`. Or move that folder to a lasting "
+                    "disk that has them, and write its new path into `private` of participant.json.",
+                )
             yield
 
     @property

@@ -47,9 +47,7 @@ class JobRunningError(FabricFLError):
     """Another process is already running this organisation's job for the task, using the same private folder."""
 
     code = "FL-JOB-RUNNING"
-    remedy = (
-        "Leave that job running, or stop it before you start another. With --wait, the new job waits for it to end."
-    )
+    remedy = "Leave that job running, or stop it before you start another."
 
 
 @dataclass(frozen=True)
@@ -72,7 +70,9 @@ class LockOwner:
 
 
 @contextmanager
-def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = None) -> Iterator[None]:
+def job_lock(
+    private: Path, task: str, waits: Callable[[str], None] | None = None, *, advice: str = ""
+) -> Iterator[None]:
     """Hold the task's job lock in this private folder for the duration of the `with` block.
 
     The lock is re-entrant within a thread. The block's exit status is recorded; see `read_exit_status`.
@@ -82,6 +82,7 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
         task: The task's id.
         waits: Callback that is notified once if another job holds the lock, which is then waited for. Without it, a
             held lock is an error.
+        advice: A further sentence for the remedy of that error.
 
     Raises:
         JobRunningError: Another process holds the lock, and `waits` is not given.
@@ -96,7 +97,7 @@ def job_lock(private: Path, task: str, waits: Callable[[str], None] | None = Non
     with writing(folder / _LOCK):
         (folder / _GUARD).touch()
     with ExitStack() as owned:
-        _acquire_job_lock(owned, folder, task, waits)
+        _acquire_job_lock(owned, folder, task, waits, advice)
         held.add(folder)
         try:
             with recording_exit_status(private, task):
@@ -131,7 +132,8 @@ def _is_locked(folder: Path) -> bool | None:
         return None
     with file:
         try:
-            portability.lock(file, wait=False)
+            if not portability.lock_if_possible(file, wait=False):
+                return None
         except OSError:
             return True
         portability.unlock(file)
@@ -157,14 +159,16 @@ def _try_to_lock(file: IO[str]) -> bool:
     return True
 
 
-def _acquire_job_lock(owned: ExitStack, folder: Path, task: str, waits: Callable[[str], None] | None) -> None:
+def _acquire_job_lock(
+    owned: ExitStack, folder: Path, task: str, waits: Callable[[str], None] | None, advice: str
+) -> None:
     """Lock the job's lock file. If another job holds it, raise JobRunningError, or call `waits` and wait for it."""
     attempt = partial(_try_to_become_owner, owned, folder, task)
     if poll_until(attempt, _LOOK_S, _ENDING_S):
         return
     other = f"another job takes part in {task} for this organisation: {_read_lock_owner(folder)}"
     if waits is None:
-        raise JobRunningError(other)
+        raise JobRunningError(other, remedy=f"{JobRunningError.remedy} {advice}".strip())
     waits(other)
     poll_until(attempt, _LOOK_S)
 

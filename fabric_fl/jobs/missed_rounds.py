@@ -99,6 +99,7 @@ class MissedRounds:
             round_ = context.ledger.round(context.task.id, number)
             if me in round_.missed:
                 missed.append(str(number))
+                context.organisation.own_problems.after_round(context.task, round_)
             elif me in round_.selected:
                 break
         if missed:
@@ -121,6 +122,7 @@ class MissedRounds:
         is_committed = round_.status == COMMITTED
         if me not in round_.selected or (is_committed and me in (round_.included or ())):
             return
+        context.organisation.own_problems.after_round(context.task, round_)
         if is_committed and me in round_.missed and number in self._in_outage:
             return  # This round is reported later, when its payments are known.
         refused = context.models.record(round_.j).refused if is_committed else round_.refused

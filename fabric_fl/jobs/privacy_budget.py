@@ -135,8 +135,7 @@ class SpentFile:
     def _locked(self) -> Iterator[None]:
         """Hold the file's lock, so that the organisation's other jobs cannot write meanwhile."""
         with self.path.with_suffix(".lock").open("w") as lock:
-            with suppress(OSError):  # a file system without locks
-                portability.lock(lock, wait=True)
+            portability.lock_if_possible(lock, wait=True)
             yield
 
     def _is_ephemeral(self) -> bool:

@@ -33,7 +33,7 @@ class NamedStores(Mapping[str, BlobStore]):
     """
 
     def __init__(self, settings: ParticipantFile) -> None:
-        self._settings = settings
+        self._settings = self._first_settings = settings
         self._seen = _file_signature(settings.file)
         self._access = StoreAccess(settings)
         self._stores: dict[str, tuple[object, BlobStore]] = {}
@@ -54,6 +54,11 @@ class NamedStores(Mapping[str, BlobStore]):
                     _log.info("the ledger names the blob store of %s: %s", msp_id, known[1])
                     _warn_without_driver(msp_id, location.url)
             return known[1]
+
+    @property
+    def settings(self) -> ParticipantFile:
+        """The contents of participant.json when the job started, which name the store that it writes to."""
+        return self._first_settings
 
     def url_of(self, msp_id: str) -> str:
         """Return the URL or the folder of an organisation's store; "" if none is known."""

@@ -36,7 +36,10 @@ class Erasure(NamedTuple):
                 "So any stored copy of them is deleted as a whole. Keyed hashes of their values remain."
             )
         outcome = " ".join(sentences) or "No stored analysis has a patient with this number."
-        return f"{outcome} Your own files, tables added in the web interface, and backups were not searched."
+        return (
+            f"{outcome} Your own files, tables added in the web interface, and backups were not searched. This acts on "
+            "this folder only: repeat it in any separate folder of a job."
+        )
 
 
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:

@@ -32,6 +32,7 @@ from fabric_fl.network.runner import runner_of
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import json_object, read_cache, read_json, write_json
+from hlf.osutil.portability import is_readable_by_all, set_mode
 from hlf.profile import ParticipantFile, ProfileError
 
 TABLE_COPIES = "studies/*/*.table"
@@ -151,7 +152,7 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
             make_private(backup.folder)
             height = _copy_network(place, plan, own, backup, earlier)
             if place.consortium_file.exists():
-                shutil.copy2(place.consortium_file, backup.consortium)
+                shutil.copyfile(place.consortium_file, backup.consortium)
             dataclasses.replace(backup, height=height).save()
             os.sync()
             if (folder / _CURRENT).exists():
@@ -169,6 +170,8 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
                 wait_for_own_peers(place, plan, runner.startup_error)
             except NotReadyError as error:
                 raise NotReadyError(f"the backup is complete, but {error.message}", remedy=error.remedy) from error
+    if is_readable_by_all(folder / _CURRENT):
+        notify(f"Every user of this machine can read the keys in {shown(folder)}. Mount it for your user only.")
     for path in _kept_elsewhere(place, plan):
         notify(f"{path} is outside {shown(place.root)}, and not in this backup. Back it up separately.")
     return dataclasses.replace(backup, folder=folder / _CURRENT, height=height)
@@ -313,16 +316,19 @@ def _copy_file(source: Path, target: Path, earlier: Path | None) -> None:
     if is_database:  # SQLite copies a database consistently while another process writes to it.
         with closing(sqlite3.connect(source, timeout=30)) as live, closing(sqlite3.connect(target)) as copy:
             live.backup(copy)
-        shutil.copymode(source, target)
+        set_mode(target, source.stat().st_mode)
         return
     if earlier is not None and _is_same(source, earlier):
         with suppress(OSError):  # Not every file system has hard links.
             os.link(earlier, target, follow_symlinks=False)
             return
     before = source.lstat()
-    shutil.copy2(source, target, follow_symlinks=False)
+    shutil.copyfile(source, target, follow_symlinks=False)
+    if not target.is_symlink():
+        set_mode(target, before.st_mode)
     # With its later time, a file that has changed during the copy would pass for unchanged from now on.
-    os.utime(target, ns=(before.st_atime_ns, before.st_mtime_ns), follow_symlinks=False)
+    with suppress(PermissionError):  # If a share rejects this, the next backup copies the file again.
+        os.utime(target, ns=(before.st_atime_ns, before.st_mtime_ns), follow_symlinks=False)
 
 
 def _is_sqlite(path: Path) -> bool:

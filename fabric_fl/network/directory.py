@@ -76,7 +76,10 @@ class Home:
         if len(os.fsencode(in_home)) <= _LONGEST_SOCKET_PATH:
             return in_home
         name = hashlib.sha256(os.fsencode(self.root)).hexdigest()[:16]
-        return private_directory() / f"{name}.sock"
+        temporary = private_directory() / f"{name}.sock"
+        if len(os.fsencode(temporary)) <= _LONGEST_SOCKET_PATH:
+            return temporary
+        return private_directory("/tmp") / temporary.name  # noqa: S108 - A batch job's TMPDIR can be long.
 
     def organisation(self, name: str) -> Path:
         """Return the path of an organisation's profile folder in the network's directory."""

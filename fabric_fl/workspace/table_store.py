@@ -151,7 +151,7 @@ class TableStore:
             try:
                 with (folder / _TABLE).open("xb") as out:
                     portability.set_mode(out.fileno(), PRIVATE)
-                    portability.lock(out, wait=False)  # The lock keeps `delete_broken` from deleting the file.
+                    portability.lock_if_possible(out, wait=False)  # This keeps `delete_broken` from deleting the file.
                     writer = TableWriter(self, out)
                     yield writer
                 if not writer.size:
@@ -260,7 +260,7 @@ class TableStore:
         lock = self._workspace.tables / f".person-{hashlib.sha256(person.encode()).hexdigest()[:16]}"
         with lock.open("w") as file:
             try:
-                portability.lock(file, wait=False)
+                portability.lock_if_possible(file, wait=False)
             except OSError as error:
                 raise FileRefused(
                     "another of your tables is still being transferred",

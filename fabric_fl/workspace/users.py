@@ -374,7 +374,7 @@ class UserStore:
     def _edit_colleagues(self) -> Iterator[dict[str, Colleague]]:
         """Yield all colleagues by ID, under a lock. Changes are saved if the block ends without an error."""
         with open_private(self._workspace.root / "people.lock") as lock:
-            portability.lock(lock, wait=True)
+            portability.lock_if_possible(lock, wait=True)
             people = {colleague.id: colleague for colleague in self.colleagues()}
             if any(each.can_approve for each in people.values()):
                 self._approver_mark.touch(PRIVATE)

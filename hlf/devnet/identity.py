@@ -17,6 +17,7 @@ from hlf.msp import MSP
 from hlf.mspdir import write_msp_dir, write_private
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import read_json, write_json
+from hlf.osutil.portability import set_mode
 
 __all__ = ["CertificateAuthority", "Organization", "TLSCertificate"]
 
@@ -102,7 +103,7 @@ class Organization:
     def save(self, folder: Path) -> None:
         """Write all keys and certificates under `folder`. Only the owner can read the private keys."""
         folder.mkdir(parents=True, exist_ok=True)
-        folder.chmod(0o700)
+        set_mode(folder, 0o700)
         self.ca.save(folder / "ca")
         self.tls_ca.save(folder / "tlsca")
         for part, identity in self._identities_by_folder().items():

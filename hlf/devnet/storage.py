@@ -13,6 +13,7 @@ from hlf.devnet.ca.registry import Registry
 from hlf.devnet.identity import Organization
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import json_object, read_json, write_json
+from hlf.osutil.portability import set_mode
 
 _PORTS = "ports.json"
 
@@ -25,7 +26,7 @@ class Storage:
         self._temporary = tempfile.TemporaryDirectory(prefix="fabric-devnet-") if folder is None else None
         self.folder = Path(self._temporary.name) if self._temporary is not None else folder or Path()
         self.folder.mkdir(parents=True, exist_ok=True)
-        self.folder.chmod(0o700)
+        set_mode(self.folder, 0o700)
         file = self.folder / _PORTS
         self.ports: dict[str, int] = read_json(file, json_object, missing={})
 

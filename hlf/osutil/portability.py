@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import getpass
 import math
 import os
+import stat
 import sys
 import threading
 from contextlib import suppress
@@ -22,6 +24,7 @@ NO_LINK: int = getattr(os, "O_NOFOLLOW", 0) | getattr(os, "O_BINARY", 0)
 NO_WAIT: int = getattr(os, "O_NONBLOCK", 0)
 """The flag for `os.open` that prevents blocking if the path is a named pipe."""
 
+_UNSUPPORTED = (errno.ENOSYS, errno.ENOTSUP, errno.EOPNOTSUPP, 524)  # Linux has no name for the last, as on Cray DVS.
 _seek_lock = threading.Lock()
 _CGROUP_MEMORY_LIMITS = ("/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes")  # of containers
 # A container's quota of processor time and its period: cgroup v2 has both in one file, and v1 in two.
@@ -104,6 +107,17 @@ def lock(file: IO[Any], *, wait: bool) -> None:
         fcntl.flock(file, fcntl.LOCK_EX if wait else fcntl.LOCK_EX | fcntl.LOCK_NB)
 
 
+def lock_if_possible(file: IO[Any], *, wait: bool) -> bool:
+    """Do what `lock` does, but return False if the file system has no locks, as some shared ones do not."""
+    try:
+        lock(file, wait=wait)
+    except OSError as error:
+        if error.errno not in (errno.ENOLCK, errno.EINVAL, *_UNSUPPORTED):
+            raise
+        return False
+    return True
+
+
 def unlock(file: IO[Any]) -> None:
     """Release a file's lock, if it has one. Closing the file is not enough while a forked process shares it."""
     if fcntl is not None:  # Windows has no forks.
@@ -127,10 +141,24 @@ def limit_memory(max_bytes: int) -> None:
             resource.setrlimit(resource.RLIMIT_DATA, (min([max_bytes, *known]), highest))
 
 
-def set_mode(descriptor: int, mode: int) -> None:
-    """Set an open file's permissions, if the system supports it."""
-    if hasattr(os, "fchmod"):
-        os.fchmod(descriptor, mode)
+def set_mode(descriptor: int | Path, mode: int) -> None:
+    """Set the permissions of an open file or a path, unless its file system has fixed ones, as a Windows share can."""
+    try:
+        if isinstance(descriptor, Path):
+            descriptor.chmod(mode)
+        elif hasattr(os, "fchmod"):
+            os.fchmod(descriptor, mode)
+    except OSError as error:
+        if error.errno not in (errno.EPERM, errno.EACCES, *_UNSUPPORTED):
+            raise
+
+
+def is_readable_by_all(path: Path) -> bool:
+    """Return whether the modes let every user reach and read a file or folder. Those of Windows say nothing."""
+    with suppress(OSError):
+        is_readable = is_posix() and path.stat().st_mode & stat.S_IROTH
+        return bool(is_readable) and all(each.stat().st_mode & stat.S_IXOTH for each in path.resolve().parents)
+    return False
 
 
 if sys.platform == "win32":

@@ -98,13 +98,13 @@ def free_ports(count: int) -> list[int]:
     return ports
 
 
-def private_directory() -> Path:
-    """Return this user's private directory under the system's temporary directory, creating it if necessary.
+def private_directory(parent: str | None = None) -> Path:
+    """Return this user's private directory under `parent` or the temporary directory, creating it if necessary.
 
     Raises:
         FabricError: The path is not a directory, belongs to another user, or is accessible to others.
     """
-    path = Path(tempfile.gettempdir()) / f"fabric-fl-{os.getuid()}"
+    path = Path(parent or tempfile.gettempdir()) / f"fabric-fl-{os.getuid()}"
     path.mkdir(mode=0o700, exist_ok=True)
     status = path.lstat()
     if not stat.S_ISDIR(status.st_mode) or status.st_uid != os.getuid() or status.st_mode & 0o077:

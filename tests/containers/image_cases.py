@@ -63,7 +63,7 @@ def test_docker_stop_ends_a_standing_participant_with_its_job(checkout: Checkout
 
         # Docker kills a container that has not ended within ten seconds, and reports 137.
         assert docker("inspect", "--format", "{{.State.ExitCode}}", container) == "0"
-        assert "Stopped, with all its jobs." in checkout.run(f"docker logs {container}").errors
+        assert "Stopped, with the programs that it has started." in checkout.run(f"docker logs {container}").errors
     finally:
         checkout.run("fabric-fl network down")
 

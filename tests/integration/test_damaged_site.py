@@ -5,12 +5,14 @@ approval and deleted a table. CI draws one damage for each kind, and runs the jo
 """
 
 import copy
+import errno
 import os
 import random
 import re
 import shutil
 from contextlib import contextmanager
 from pathlib import Path
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
@@ -296,7 +298,8 @@ def test_an_erasure_stays_if_the_folder_is_older_than_the_backup(site):
     site.judge_files()
 
 
-def test_a_withdrawal_is_the_newest_decision_although_earlier_ones_are_lost(site):
+def test_a_withdrawal_counts_although_earlier_ones_are_lost_and_the_share_has_no_locks(site, monkeypatch):
+    monkeypatch.setattr("fcntl.flock", Mock(side_effect=OSError(errno.ENOSYS, "Function not implemented")))
     approval, withdrawal = sorted(PROFILE.glob("desk/approvals/*/0*"))
     approval.rename(approval.with_name("000003.json"))
     withdrawal.unlink()

@@ -93,7 +93,11 @@ def serve(
             start_following(profile, home.root)
         start_freeing(profile)
         participant.serve()
-    click.echo("Stopped, with all its jobs. Nothing is lost: the same command continues them.", err=True)
+    click.echo(
+        "Stopped, with the programs that it has started. Nothing is lost: the same command continues them. A job that "
+        "one of them has submitted elsewhere, as `sbatch` does, is not stopped.",
+        err=True,
+    )
     exit_before_threads()
 
 

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
 from fabric_fl.aggregation.files import file_digest
 from fabric_fl.blobs import BlobCorruptError, BlobMissingError, BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
+from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
@@ -69,3 +71,25 @@ def own_update(context: JobContext, number: int, digest: str, size: int, others:
         logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is lost or damaged", context.msp_id, number
     )
     return None
+
+
+def publish_again(context: JobContext, status: TaskStatus) -> bool:
+    """Put the private copy of a masked update into a store that lacks it; return whether validators can get the update.
+
+    The copy must have the ledger's digest, so that no second file gets the same mask.
+    """
+    number = status.round.number
+    entry = context.journal.update(number)
+    submitted = status.reveals.get(context.msp_id) or entry
+    if submitted is None:
+        return False
+    is_waiting = entry is not None and entry.digest == submitted.digest and context.journal.update_path(number).exists()
+    if is_waiting or context.store.has(submitted.digest):
+        return True
+    copy = context.journal.masked_path(number)
+    with suppress(BlobCorruptError):
+        if status.sealed and status.round.groups is not None and copy.exists():
+            context.store.put(copy, submitted.digest)
+            context.done("published", number)
+            return True
+    return False

@@ -15,6 +15,7 @@ from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.blobs import BlobMissingError, BlobRefusedError, BlobStore, BlobStoreError
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.blobs.store import SERVER_OPTIONS
+from fabric_fl.jobs.served_check import UNSERVED_REMEDY, ServedCheck
 from fabric_fl.jobs.store_access import StoreAccess
 from fabric_fl.jobs.stores import NamedStores, own_store, store_of
 from fabric_fl.network.directory import Home, shown
@@ -100,11 +101,23 @@ def check_channel_stores(profile: ConnectionProfile, members: Collection[str]) -
             )
     yield from check_stores_respond({file: settings}, sorted(members), Home.at(profile.folder.resolve().parent))
     url = StoreAccess(settings).published_url(settings.msp_id)
-    if url is not None and not GUEST_URL.fullmatch(url):
+    if unserved := ServedCheck(settings).problem():  # A server that a periodic copy fills may get the blob later.
+        yield Weakness(unserved, UNSERVED_REMEDY)
+    elif url is not None and not GUEST_URL.fullmatch(url):
         # Nothing says where the store listens, so a failure may only mean that this machine is behind NAT.
         for finding in check_published(settings, url, None):
             yield finding if isinstance(finding, Weakness) else Weakness(finding.problem, f"{finding.remedy} {_NAT}")
+    yield from _check_upload(settings)
     yield from check_encryption(settings, url)
+
+
+def _check_upload(settings: ParticipantFile) -> Iterator[Finding]:
+    share = GUEST_URL.fullmatch(settings.store)
+    if share and share["operator"] == settings.msp_id:
+        try:
+            own_store(settings).put(_SAMPLE)
+        except BlobStoreError as error:
+            yield Finding(f"your jobs cannot upload: {error.message}", error.remedy)
 
 
 def check_published(

@@ -103,3 +103,21 @@ class GuestFolder:
             pass
         file.unlink(missing_ok=True)
         return 0
+
+
+class OwnFolder(GuestFolder):
+    """The share of the operator's own jobs on other machines. They can do what a job with the folder itself can."""
+
+    def write_note(self, name: str, content: bytes, quota: int) -> None:
+        """Replace a note beside the blobs, where partners look for it."""
+        with self._lock:
+            if not (self._blobs / name).exists():
+                self._require_room(len(content), quota)
+                (self.path / f"{name}.blob").touch()
+            write_atomically(self._blobs / name, content, durable=True)
+
+    def delete(self, name: str) -> None:
+        """Delete a blob or a note, if it exists. That includes guests' blobs, which their operator's jobs free."""
+        with self._lock:
+            (self._blobs / name).unlink(missing_ok=True)
+            (self.path / f"{name}.blob").unlink(missing_ok=True)

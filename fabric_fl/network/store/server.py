@@ -5,6 +5,8 @@
 200 once the store has the blob, and otherwise 202 with that position in ``Upload-Offset``. A guest is a member without
 servers, and its operator is the member that runs this store. A note, ``alive-…``, is a small file that a job overwrites
 as its heartbeat.
+
+With `upload_quota_gb`, the operator's own trainers upload as its guest, and can also ``DELETE`` at that path.
 """
 
 from __future__ import annotations
@@ -15,6 +17,7 @@ import logging
 import re
 import ssl
 from collections import defaultdict
+from contextlib import suppress
 from functools import cache, partial
 from pathlib import Path
 
@@ -24,11 +27,12 @@ from aiohttp.typedefs import Handler, Middleware
 
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.errors import NetworkError, PortTakenError
-from fabric_fl.network.store.guest_uploads import GuestFolder, QuotaExceededError, WrongContentError
+from fabric_fl.network.store.guest_uploads import GuestFolder, OwnFolder, QuotaExceededError, WrongContentError
 from fabric_fl.network.store.readers import Readers
-from hlf.identity import Identity
+from fl_chaincode.caller import Caller
+from hlf.identity import Identity, InvalidIdentity
 from hlf.osutil.json_files import json_object, read_json
-from hlf.profile import ConnectionProfile
+from hlf.profile import ConnectionProfile, ParticipantFile, ProfileError
 
 _PATH = re.compile(
     r"(/.*/guests/(?P<guest>[A-Za-z0-9][\w.-]*)|.*)/((?P<digest>[0-9a-f]{64})|(?P<note>alive-[0-9a-f]{32}))"
@@ -73,8 +77,10 @@ def serve(
     readers = Readers(profile, tls)
     readers.start()
     application = web.Application(client_max_size=_MAX_PART_BYTES + 1, middlewares=[_members_only(readers)])
-    store = _Store(Path(folder), guests)
-    application.add_routes([web.get("/{path:.*}", store.read), web.put("/{path:.*}", store.write)])
+    store = _Store(profile.participant, guests)
+    application.add_routes(
+        [web.get("/{path:.*}", store.read), web.put("/{path:.*}", store.write), web.delete("/{path:.*}", store.delete)]
+    )
     try:
         web.run_app(
             application,
@@ -110,25 +116,26 @@ def _members_only(readers: Readers) -> Middleware:
 class _Store:
     """The handlers of requests, whose sender is known to be a member."""
 
-    def __init__(self, blobs: Path, quotas: Path | None) -> None:
-        self._blobs, self._quotas = blobs, quotas
-        self._folder_of = cache(partial(GuestFolder, blobs))
+    def __init__(self, settings: ParticipantFile, quotas: Path | None) -> None:
+        self._settings, self._quotas = settings, quotas
+        self._blobs = Path(settings.store)
+        self._own = OwnFolder(self._blobs, settings.msp_id)
+        self._folder_of = cache(partial(GuestFolder, self._blobs))
         self._turns: defaultdict[str, asyncio.Semaphore] = defaultdict(partial(asyncio.Semaphore, _PARALLEL_PARTS))
 
     async def read(self, request: web.Request) -> web.StreamResponse:
         path = _parse_path(request)
-        folder = GuestFolder(self._blobs, path["guest"]).path if path["guest"] and path["note"] else self._blobs
+        is_guests_note = path["note"] and path["guest"] not in (None, self._settings.msp_id)
+        folder = GuestFolder(self._blobs, path["guest"]).path if is_guests_note else self._blobs
         return web.FileResponse(folder / (path["digest"] or path["note"]))
 
     async def write(self, request: web.Request) -> web.StreamResponse:
-        path, senders = _parse_path(request), [reader.msp_id for reader in request[_READER]]
-        quotas = read_json(self._quotas, json_object) if self._quotas is not None else {}
-        if (guest := path["guest"]) not in senders or guest not in quotas:
-            raise web.HTTPForbidden(text=f"{' or '.join(senders)} may not upload to this address.")
-        async with self._turns[guest]:  # Limit the parts that one guest has in memory at a time.
+        path = _parse_path(request)
+        quota = self._require_quota(request[_READER], path["guest"])
+        async with self._turns[path["guest"]]:  # Limit the parts that one guest has in memory at a time.
             data = await asyncio.wait_for(request.read(), _PART_S)
             try:
-                offset = await asyncio.to_thread(self._store, request, path, data, quotas[guest])
+                offset = await asyncio.to_thread(self._store, request, path, data, quota)
             except QuotaExceededError as error:
                 raise web.HTTPInsufficientStorage(text=str(error)) from error
             except WrongContentError as error:
@@ -139,8 +146,33 @@ class _Store:
                 raise
         return web.Response() if offset is None else web.Response(status=202, headers={"Upload-Offset": str(offset)})
 
+    async def delete(self, request: web.Request) -> web.StreamResponse:
+        path = _parse_path(request)
+        if path["guest"] != self._settings.msp_id:
+            raise web.HTTPMethodNotAllowed(request.method, ["GET", "HEAD", "PUT"])
+        self._require_quota(request[_READER], path["guest"])
+        await asyncio.to_thread(self._own.delete, path["digest"] or path["note"])
+        return web.Response()
+
+    def _require_quota(self, senders: list[Identity], owner: str | None) -> int:
+        """Return the bytes that the owner of a share may keep here, or reject a sender that may not act for it."""
+        sender = next((each for each in senders if each.msp_id == owner), None)
+        quota = None if sender is None else self._quota_of(sender)
+        if quota is None:
+            names = " or ".join(each.msp_id for each in senders)
+            raise web.HTTPForbidden(text=f"{names} may not upload to this address.")
+        return quota
+
+    def _quota_of(self, sender: Identity) -> int | None:
+        if sender.msp_id != self._settings.msp_id:
+            return None if self._quotas is None else read_json(self._quotas, json_object).get(sender.msp_id)
+        with suppress(ProfileError, InvalidIdentity):
+            if self._settings.file and "trainer" in Caller(sender.msp_id, attributes=sender.attributes).roles:
+                return ParticipantFile.load(self._settings.file).upload_quota_gb * 10**9 or None
+        return None
+
     def _store(self, request: web.Request, path: re.Match[str], data: bytes, quota: int) -> int | None:
-        folder = self._folder_of(path["guest"])
+        folder = self._own if path["guest"] == self._settings.msp_id else self._folder_of(path["guest"])
         if path["note"] and len(data) <= _MAX_NOTE_BYTES:
             folder.write_note(path["note"], data, quota)
             return None

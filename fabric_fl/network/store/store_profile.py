@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.layout import Layout
@@ -34,10 +35,11 @@ def blobs_folder(home: Home, store: ServedStore) -> Path:
     return folder / "blobs"
 
 
-def _readers(folder: Path) -> tuple[str, ...]:
+def _access_settings(folder: Path) -> dict[str, Any]:
     with suppress(ProfileError):  # `up` reports what is wrong with the file.
-        return ParticipantFile.load(folder / "participant.json").readers
-    return ()
+        settings = ParticipantFile.load(folder / "participant.json")
+        return {"readers": settings.readers, "upload_quota_gb": settings.upload_quota_gb}
+    return {}
 
 
 def write_store_profiles(plan: Plan, home: Home) -> None:
@@ -50,6 +52,6 @@ def write_store_profiles(plan: Plan, home: Home) -> None:
             authority.pop("registrar", None)
         write_json(folder / "connection.json", connection, indent=2)
         names = (store.organisation.msp_id, plan.consortium.channel, plan.consortium.chaincode)
-        write_participant_file(folder, *names, stores={}, store=str(blobs_folder(home, store)), readers=_readers(own))
+        write_participant_file(folder, *names, stores={}, store=str(blobs_folder(home, store)), **_access_settings(own))
         if not (folder / "msp").is_symlink():  # A copy would miss the renewals.
             (folder / "msp").symlink_to(os.path.relpath(own / "msp", folder))

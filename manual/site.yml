@@ -74,6 +74,7 @@ nav:
       - train/common-errors.md
   - Operate:
       - operate/participant.md
+      - operate/cluster.md
       - operate/operations.md
       - operate/upgrading.md
       - operate/market.md

@@ -9,7 +9,16 @@ from pages import Block, Page, Printed, Shell, own_network
 
 from fabric_fl.cli.docs import contents
 
-OWN_SET_UP = {"audit", "companies", "docker", "existing-channel", "kubernetes", "test-network", "web-interface"}
+OWN_SET_UP = {
+    "audit",
+    "cluster",
+    "companies",
+    "docker",
+    "existing-channel",
+    "kubernetes",
+    "test-network",
+    "web-interface",
+}
 """Guides whose commands need more than an empty folder, such as a running network, other machines or a cluster."""
 
 TESTED_ELSEWHERE = {"custom-trainers", "study"}

@@ -35,6 +35,8 @@ MEANINGS = {
     "direction, early stopping and `best` prefer the worst model.",
     "FL-WARN-STOP-METRIC": "Early stopping needs a metric that validators measure on held-out records. If none does, "
     "the task ends early.",
+    "FL-WARN-SCALED-METRIC": "With a schema, `rmse` and `mae` are measured on the scaled target, and so are `target` "
+    "and `min_delta` of a stop rule: see `fabric-fl docs early-stopping`.",
     "FL-WARN-RUNNING-STATISTICS": "The server step or `bits` may treat running statistics, such as those of batch "
     "normalisation, as trained weights.",
     "FL-WARN-ANALYSIS-PLAN": "The model may not suit the task's schema or plan. Check it before any organisation sends "
@@ -95,6 +97,12 @@ MEANINGS = {
     "FL-WARN-BATCH-SIZE": "Your data set's batches differ from the task's `batch_size`. The warning says which of them "
     "applies.",
     "FL-WARN-UNSEEN-ACTION": "Your log has no example of this action, so your organisation cannot learn its value.",
+    "FL-WARN-FIXED-ACTIONS": "Your log seldom has different actions in similar states, so the values of the other "
+    "actions are guesses. `caution` keeps the rule closer to the logs: see `fabric-fl docs decisions`.",
+    "FL-WARN-CONSTANT-RULE": "The learnt rule takes the same action in all states of your log. That can be correct, "
+    "but also follows from too few rounds, or from logs that cannot show a good rule: see `fabric-fl docs decisions`.",
+    "FL-WARN-REUSED-UPDATE": "Your devices have not trained, because an earlier task had the same model and training. "
+    "The difference of two updates could reveal a single device's: see `fabric-fl docs devices`.",
     # Your model and code
     "FL-WARN-NO-SCORES": "Your organisation does not score the others' updates. That needs held-out records, and with "
     "your own code an `evaluate` that returns a loss.",
@@ -218,6 +226,7 @@ MEANINGS = {
     "FL-NOTE-COUNTS-FIRST": "A task with a schema is created once all organisations have counted their records.",
     "FL-NOTE-BENEFIT": "This says whether the common model does better than the members' own, or why that is not "
     "computed.",
+    "FL-NOTE-ACTIONS": "This compares a learnt rule with your log. Only your organisation sees it.",
     "FL-NOTE-INTERRUPTED": "The job is ending before its task. The same call continues the task.",
     "FL-NOTE-APP-ENDED": "Your ServerApp has ended before the task's last round.",
     "FL-NOTE-EXPORT": "This reports on an export for an auditor, which can take long on an old channel.",

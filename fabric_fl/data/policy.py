@@ -1,4 +1,4 @@
-"""The settings of an offline reinforcement-learning task: the policy's actions, discount and reward scale."""
+"""The settings of an offline reinforcement-learning task: the policy's actions, discount, reward scale and caution."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from fabric_fl.data.schema import Schema, YesNo
 from fabric_fl.data.words import heading
 from hlf.osutil.strictyaml import Field
 
+USUAL_CAUTION = "0.05"
 _NAME = r"[^\x00-\x1f\x7f]{1,200}"
 _DECIMAL = r"[0-9]{1,9}(\.[0-9]{1,9})?"
 
@@ -23,12 +24,14 @@ class Policy:
         discount: The discount factor for the next step's reward, as decimal text below 1.
         scale: The divisor of rewards during training, as decimal text.
         state: The names of the numbers that describe a state; empty if the model is given as files.
+        caution: The weight of the penalty on actions that the logs do not take in a state, as decimal text up to 1.
     """
 
     actions: tuple[str, ...]
     discount: str = "0.9"
     scale: str = "1"
     state: tuple[str, ...] = ()
+    caution: str = "0"
 
     @property
     def schema(self) -> Schema:
@@ -38,16 +41,18 @@ class Policy:
     def to_json(self) -> dict[str, Any]:
         """Return the policy's fields as a task file has them."""
         fields: dict[str, Any] = {"actions": list(self.actions), "discount": self.discount, "scale": self.scale}
+        if Fraction(self.caution):
+            fields["caution"] = self.caution
         return fields | ({"state": list(self.state)} if self.state else {})
 
 
 def policy_of(place: Field) -> Policy:
-    """Parse a reinforcement learning task's `policy` field: actions, discount, reward scale and state variables.
+    """Parse a reinforcement learning task's `policy` field: actions, discount, reward scale, state and caution.
 
     Raises:
         Exception: The field is invalid. The error has the class with which the YAML or JSON document was loaded.
     """
-    fields = place.mapping(("actions",), ("discount", "scale", "state"))
+    fields = place.mapping(("actions",), ("discount", "scale", "state", "caution"))
     actions = _parse_distinct_names(fields["actions"], 2)
     discount, scale = (
         fields[name].decimal(_DECIMAL, "a number such as 0.9") if name in fields else default
@@ -59,7 +64,13 @@ def policy_of(place: Field) -> Policy:
         )
     if not Fraction(scale):
         raise fields["scale"].error("expected more than 0")
-    return Policy(actions, discount, scale, _parse_distinct_names(fields["state"], 1) if "state" in fields else ())
+    caution = Policy.caution
+    if "caution" in fields:
+        caution = fields["caution"].decimal(_DECIMAL, f"a number such as {USUAL_CAUTION}")
+    if Fraction(caution) > 1:
+        raise fields["caution"].error(f"expected at most 1, found {caution}: {USUAL_CAUTION} is usual")
+    state = _parse_distinct_names(fields["state"], 1) if "state" in fields else ()
+    return Policy(actions, discount, scale, state, caution)
 
 
 def _parse_distinct_names(place: Field, minimum: int) -> tuple[str, ...]:

@@ -27,13 +27,13 @@ from fabric_fl.tabular.offline_rl.transitions import Log
 SERVICE, BREAKDOWN = 4_000, 30_000  # EUR
 MIN_EARNINGS, MAX_EARNINGS = 500, 1_500  # EUR that a day's work earns
 MACHINES, DAYS = 2, 120  # in each plant's log
-POLICY = Policy(("work", "service"), discount="0.9", scale="1000", state=("wear", "planned work"))
+POLICY = Policy(("work", "service"), discount="0.9", scale="1000", state=("wear", "planned work"), caution="0.05")
 ROUNDS = 200
 COMMON = "the common rule"
 TASK = f"""\
 id: machines
 trainers: [{", ".join(f"Org{number}MSP" for number in range(1, 7))}]
-policy: {{actions: [work, service], state: [wear, planned work], discount: "0.9", scale: "1000"}}
+policy: {{actions: [work, service], state: [wear, planned work], discount: "0.9", scale: "1000", caution: "0.05"}}
 rounds: {ROUNDS}
 training: {{optimizer: sgd, learning_rate: "0.1", epochs: 2, batch_size: 60}}
 """

@@ -204,6 +204,8 @@ def _quality_sentence(
     metric: str, value: float, guess: float | None, terms: DataSpec | None, examples: int | None, rounding: Rounding
 ) -> str:
     """Return a sentence with the common model's metric, beside that of a constant guess if it is known."""
+    if terms is not None and terms.policy is not None and metric == "loss":
+        return "The logs cannot show how good the common rule is: test it before you use it."
     if metric == "accuracy":
         return _accuracy_sentence(value, guess, terms, examples, rounding)
     target = terms.schema.column(terms.schema.target) if terms else None

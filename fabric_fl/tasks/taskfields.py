@@ -97,7 +97,7 @@ FIELDS: Mapping[str, TaskField] = {
         "`trusted` allows uncut numbers in a linked analysis", otherwise="only yes-no columns and categories"
     ),
     "policy": TaskField(
-        "a rule for decisions, learnt from logs: its `actions`, `state`, `discount` and `scale`",
+        "a rule for decisions, learnt from logs: its `actions`, `state`, `discount`, `scale` and `caution`",
         otherwise="the model predicts a column",
     ),
     "plan": TaskField(

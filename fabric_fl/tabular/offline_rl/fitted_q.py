@@ -5,6 +5,7 @@ and is fitted to the targets that follow from them. So it is its own target netw
 
 References:
     Ernst, Geurts and Wehenkel 2005: Tree-Based Batch Mode Reinforcement Learning. JMLR 6, 503-556.
+    Kumar, Zhou, Tucker and Levine 2020: Conservative Q-Learning for Offline Reinforcement Learning. NeurIPS 33.
 """
 
 from __future__ import annotations
@@ -21,11 +22,13 @@ from fabric_fl.data import DataSpec, Schema, Table, TableError
 from fabric_fl.data.counts import require_enough
 from fabric_fl.data.policy import Policy
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.errors import DataError, TrainingError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
-from fabric_fl.notices import warn
+from fabric_fl.notices import Notice, warn
 from fabric_fl.tabular.local_table import OwnTable
+from fabric_fl.tabular.offline_rl.diagnostics import log_notices, rule_notices
 from fabric_fl.tabular.offline_rl.policy import decisions, numbers_of, terms_of, values
 from fabric_fl.tabular.offline_rl.transitions import Log
 
@@ -35,6 +38,7 @@ _DEFAULT_HOLDOUT = 0.2  # The share of the log held out for the loss if `holdout
 _EPISODES = 10
 _MAX_EPISODE_STEPS = 1000  # An episode is cut off after this many steps.
 _MAX_MEAN_REWARD = 100  # The limit for the mean absolute reward, in units of the task's scale.
+_TEMPERATURE = 0.05  # The penalty of `caution` spares actions whose values are several times this far below the best.
 _NEEDS_TABLE = ("this task learns from tables, not from logs", "Name the table: `--data FILE.csv`.")
 
 
@@ -55,18 +59,22 @@ class LogTrainer:
     def __init__(self, log: Any, holdout: Any = None) -> None:
         share = holdout if isinstance(holdout, float | int) or holdout is None else _DEFAULT_HOLDOUT
         self._env = None if share is holdout else holdout
+        self.given_sources = Sources(log)
         whole = Log.of(log)
         kept = _holdout_mask(len(whole.action), share)
         self._log, self._holdout = whole.take(~kept), whole.take(kept) if kept.any() else None
         self.table = ActionTable(self._log)
-        self._warned = False
+        self._checked: Policy | None = None
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Raise an error unless the logged actions, rewards and state size suit the task and its Q network."""
         policy = terms_of(task)[1]
         _require_actions(self._log, policy)
         _require_scale(self._log, policy)
-        self._warn_about_unused_actions(policy)
+        if self._checked != policy:
+            for notice in log_notices(self._log, policy):
+                warn(logger, notice.code, notice)
+            self._checked = policy
         self._fitting(task, model, self._log).check(task, model)
 
     def num_examples(self, _task: TrainingTask) -> int:
@@ -102,6 +110,10 @@ class LogTrainer:
     def holdout_examples(self, _task: TrainingTask, _model: ModelBlob) -> int:
         """Return the number of held-out transitions on which `evaluate` measures the loss."""
         return 0 if self._holdout is None else len(self._holdout.action)
+
+    def final_notices(self, task: TrainingTask, model: ModelBlob) -> list[Notice]:
+        """Return how often the learnt rule and the log take each action, and a warning if the rule is constant."""
+        return list(rule_notices(self._log, terms_of(task)[1], decisions(task, model, self._log.state)))
 
     def close(self) -> None:
         """Do nothing: this trainer holds no resources."""
@@ -146,18 +158,6 @@ class LogTrainer:
             return int(decisions(task, model, state[np.newaxis])[0])
 
         return float(np.mean([_episode_return(self._env, act, seed) for seed in range(_EPISODES)]))
-
-    def _warn_about_unused_actions(self, policy: Policy) -> None:
-        counts = np.bincount(self._log.action, minlength=len(policy.actions))
-        never = [action for action, count in zip(policy.actions, counts, strict=True) if not count]
-        if never and not self._warned:
-            warn(
-                logger,
-                "FL-WARN-UNSEEN-ACTION",
-                "the log never took %s, so the value of that action is a guess here",
-                ", ".join(never),
-            )
-        self._warned = True
 
 
 class ActionTable(OwnTable):
@@ -212,14 +212,23 @@ def _q_targets(task: TrainingTask, model: ModelBlob, log: Log, policy: Policy) -
 
     For the action taken, the label is (1 - discount) * reward / scale + discount * max Q(next state), without the
     second term at the end of an episode. For other actions it is the model's current Q value, so that they add no
-    error.
+    error. With `caution`, all labels move against the gradient of the penalty of conservative Q-learning.
     """
     discount = float(policy.discount)
     labels = values(task, model, log.state)
+    penalty = float(policy.caution) * _penalty_gradient(labels, log.action) if float(policy.caution) else 0.0
     following = np.where(log.end, 0.0, values(task, model, log.next_state).max(axis=1))
     rewards = (1 - discount) * log.reward / float(policy.scale)
     labels[np.arange(len(labels)), log.action] = rewards + discount * following
-    return labels
+    return labels - penalty
+
+
+def _penalty_gradient(expected: Array, actions: Array) -> Array:
+    """Return the gradient `[n, actions]` of the soft maximum of each state's Q values minus that of its action."""
+    weights = np.exp((expected - expected.max(axis=1, keepdims=True)) / _TEMPERATURE)
+    gradient: Array = weights / weights.sum(axis=1, keepdims=True)
+    gradient[np.arange(len(actions)), actions] -= 1
+    return gradient
 
 
 def _holdout_mask(steps: int, share: float | None) -> npt.NDArray[np.bool_]:

@@ -28,6 +28,7 @@ logger = logging.getLogger(__name__)
 
 _TIMEOUT_S = 60
 _MAX_BACKOFF_S = 600
+_REREAD_S = 10
 _NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME: this machine's clock may say 1970
 _LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _KINDS = ("numpy-mlp", COUNTS)
@@ -103,16 +104,21 @@ class Device:
         Raises:
             DeviceError: A problem that an operator must fix. It is also reported to the service.
         """
-        failures = 0
+        failures, reported = 0, ""
         while True:
             try:
                 pause = self.step()
-                failures = 0
+                failures, reported = 0, ""
             except Busy as busy:
                 pause = busy.seconds
-            except DeviceError:
+            except DeviceError as error:
                 self.disconnect()
-                raise
+                if not self._data.can_recover(error):
+                    raise
+                pause, self._task = _REREAD_S, None  # The service may have another task by then.
+                if str(error) != reported:
+                    logger.warning("skipping rounds until the file can be used: %s. %s", error, error.remedy)
+                reported = str(error)
             except (OSError, http.client.HTTPException) as error:
                 pause = min(_MAX_BACKOFF_S, 2**failures)
                 failures = min(failures + 1, 10)

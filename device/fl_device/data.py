@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from pathlib import Path
 from typing import Any
 
@@ -11,7 +12,7 @@ import numpy.typing as npt
 
 from fl_device.errors import DeviceError
 from fl_device.npz import read_arrays
-from fl_device.table import Table
+from fl_device.table import MAX_SKIPPED_SHARE, Table
 
 logger = logging.getLogger(__name__)
 
@@ -39,6 +40,15 @@ class OwnData:
         self._state: tuple[Any, ...] = ()
         self._table: Table | None = None
         self._examples: Examples | None = None
+        self._has_existed = os.path.lexists(path)
+        self._fitting: list[Any] = []  # the columns with which the file was last read, if it was
+
+    def can_recover(self, error: DeviceError) -> bool:
+        """Return whether an error may pass as the machine writes on, as after its file was rotated."""
+        if error.code == "FL-DATA-EMPTY" or (self._has_existed and isinstance(error.__cause__, FileNotFoundError)):
+            return True
+        has_fitted = bool(self._state) and self._state[-1] in self._fitting
+        return has_fitted and error.code in ("FL-DATA-FILE", "FL-DATA-HEADER", "FL-DATA-INVALID", "FL-DATA-NOT-FINITE")
 
     def count(self, task: dict[str, Any] | None) -> int:
         """Return the number of examples in the device's data file.
@@ -64,7 +74,9 @@ class OwnData:
             needed = "a table in a text file (CSV)" if columns else "an .npz file with the arrays x and y"
             raise DeviceError("FL-DATA-TYPE", f"this task {what}", f"Name {needed}.")
         if self._has_changed(columns) or self._table is None:
-            self._table, self._examples = Table(self._path, columns, self._decimal, self._encoding), None
+            self._table = self._examples = None  # The old records must not outlast an error.
+            self._table = Table(self._path, columns, self._decimal, self._encoding)
+            self._fitting = [columns]
             if self._table.note != self._note:
                 self._note = self._table.note
                 if self._note is not None:
@@ -79,7 +91,9 @@ class OwnData:
         """
         if self._path.suffix == ".npz":
             if self._has_changed(None) or self._examples is None:
+                self._examples = None
                 self._examples = _load_arrays(self._path)
+                self._fitting = [None]
         elif task is not None:
             table = self.table(task)
             self._examples = self._examples or table.examples()
@@ -93,23 +107,27 @@ class OwnData:
             status = self._path.stat()
         except OSError as error:
             raise DeviceError("FL-DATA-FILE", f"{self._path} cannot be read: {error.strerror}") from error
-        before, self._state = self._state, (status.st_mtime_ns, status.st_size, columns)
+        before, self._state = self._state, (status.st_ino, status.st_mtime_ns, status.st_size, columns)
         return before != self._state
 
 
 def _load_arrays(path: Path) -> Examples:
-    """Load features `x` and labels `y` from an .npz file, and check that they are finite numeric arrays."""
+    """Load features `x` and labels `y` from an .npz file, without the examples that are not finite."""
     x, y = read_arrays(path, lambda message: DeviceError("FL-DATA-FILE", message))
     for name, values in (("x", x), ("y", y)):
         if values.ndim == 0 or values.dtype.kind not in "fiub":
             raise DeviceError("FL-DATA-TYPE", f"{name} holds {values.dtype} values, not an array of numbers")
-        if values.dtype.kind == "f" and not np.isfinite(values).all():
-            raise DeviceError("FL-DATA-NOT-FINITE", f"{name} holds NaN or infinity")
     if len(x) != len(y):
         raise DeviceError("FL-DATA-SHAPE", f"there are {len(x)} examples in x and {len(y)} in y")
     if not len(x):
         raise DeviceError("FL-DATA-EMPTY", "there are no examples")
-    return x, y
+    in_x, in_y = (~np.isfinite(values).all(axis=tuple(range(1, values.ndim))) for values in (x, y))
+    if not (skipped := in_x | in_y).any():
+        return x, y
+    if skipped.mean() > MAX_SKIPPED_SHARE:
+        raise DeviceError("FL-DATA-NOT-FINITE", f"{'x' if in_x.any() else 'y'} holds NaN or infinity")
+    logger.warning("examples skipped for NaN or infinity: %d (the first at index %d)", skipped.sum(), skipped.argmax())
+    return x[~skipped], y[~skipped]
 
 
 def _check_fits_task(x: npt.NDArray[Any], y: npt.NDArray[Any], task: dict[str, Any]) -> None:

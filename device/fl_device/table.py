@@ -36,13 +36,16 @@ _GROUPED = re.compile(r"[+-]?[1-9][0-9]{0,2}[.,][0-9]{3}")
 """A number whose separator may mark thousands or three decimals, such as 1,234."""
 _MARKED = re.compile(r"[+-]?[0-9]*[.,][0-9.,]*(?:[eE][+-]?[0-9]+)?")
 _MISFIT = np.inf  # marks a cell that does not fit the schema
+MAX_SKIPPED_SHARE = 0.05
+"""Up to this share of the records may be skipped for an invalid cell. More suggest that the file is misread."""
 _MAX_IMPLAUSIBLE_SHARE = 0.05  # Up to this share of a column's numbers may be out of range, and count as missing.
 
 
 class Table:
     """A device's CSV table, parsed into numeric columns.
 
-    Rows that are not records, or that lack a value which the task requires, are excluded.
+    Rows that are not records, or that lack a value which the task requires, are excluded. So are a few rows with
+    an invalid cell, which `note` reports.
 
     Args:
         path: A text file with a table.
@@ -62,6 +65,8 @@ class Table:
         self, path: Path, columns: list[dict[str, Any]], decimal: str | None = None, encoding: str | None = None
     ) -> None:
         text, self.note = _read_text_file(path, encoding, str(columns))
+        if not text.strip():
+            raise DeviceError("FL-DATA-EMPTY", f"{path.name} is empty")
         try:
             self._parse_records(path, text, columns, decimal)
         except DeviceError:
@@ -86,9 +91,11 @@ class Table:
             )
         keep = _are_records(records, read, columns)
         uneven = _uneven_rows_warning(records, keep)
+        misfits = np.isinf(read) & keep
+        skipped = _skipped_rows_warning(records, columns, misfits, int(keep.sum()))
+        keep &= ~misfits.any(axis=0)
         self._values: list[Float64] = []
         for column, values in zip(columns, read):
-            _reject_unparsable_cells(records, column, values, keep)
             self._values.append(
                 _drop_implausible_numbers(column, values, keep) if column["kind"] == "number" else values
             )
@@ -98,7 +105,7 @@ class Table:
         if not keep.any():
             raise DeviceError("FL-DATA-EMPTY", f"{path.name} has no complete records")
         self._values = [values[keep] for values in self._values]
-        self.note = "; ".join(filter(None, (self.note, uneven))) or None
+        self.note = "; ".join(filter(None, (self.note, uneven, skipped))) or None
 
     def __len__(self) -> int:
         return len(self._values[0])
@@ -299,13 +306,27 @@ def _uneven_rows_warning(found: _ParsedTable, keep: npt.NDArray[np.bool_]) -> st
     return None if row is None else f"row {row} has another number of cells than most: check that none has moved"
 
 
-def _reject_unparsable_cells(
-    found: _ParsedTable, column: dict[str, Any], values: Float64, keep: npt.NDArray[np.bool_]
-) -> None:
-    misfits = np.flatnonzero(keep & np.isinf(values))
-    if len(misfits):
-        what = "is not a number" if column["kind"] == "number" else "has a word that the schema does not know"
-        raise DeviceError("FL-DATA-INVALID", f"row {found.first + misfits[0]}, {column['name']}: {what}")
+def _skipped_rows_warning(
+    found: _ParsedTable, columns: list[dict[str, Any]], misfits: npt.NDArray[np.bool_], records: int
+) -> str | None:
+    """Return a warning about the invalid cells in the mask `[columns, rows]`; raise an error if there are too many."""
+    rows = np.flatnonzero(misfits.any(axis=0))
+    if not len(rows):
+        return None
+
+    def fault(place: int) -> str:
+        what = "is not a number" if columns[place]["kind"] == "number" else "has a word that the schema does not know"
+        return f"row {found.first + misfits[place].argmax()}, {columns[place]['name']}: {what}"
+
+    if columns[-1]["kind"] != "number":
+        # A word that recurs may be the name of a rare outcome, all of whose records would be lost.
+        cells = found.column(found.places[columns[-1]["name"]][0])
+        if len({cells[row] for row in np.flatnonzero(misfits[-1])}) < misfits[-1].sum():
+            raise DeviceError("FL-DATA-INVALID", fault(-1))
+    if len(rows) > MAX_SKIPPED_SHARE * records:
+        raise DeviceError("FL-DATA-INVALID", fault(int(misfits.sum(axis=1).argmax())))
+    faults = "; ".join(map(fault, np.flatnonzero(misfits.any(axis=1))))
+    return f"rows skipped for an invalid cell: {len(rows)} ({faults})"
 
 
 def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: str | None) -> str:

@@ -10,6 +10,7 @@ Example::
 from __future__ import annotations
 
 import json
+import logging
 import statistics
 from pathlib import Path
 from typing import Any
@@ -29,10 +30,13 @@ from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_of
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
+from fabric_fl.notices import warn
 from fl_chaincode.canonical import H
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.json_files import read_json, write_json
 from hlf.osutil.polling import poll_until
+
+logger = logging.getLogger(__name__)
 
 _POLL_S = 0.1
 _MAX_WEIGHT_FACTOR = 3  # A device's weight is capped at this multiple of the median number of examples.
@@ -110,7 +114,11 @@ class DeviceTrainer:
             return self._collector.can_begin(task.id, self._work_for(task, model))
         if self._request is None or self._request[1] is not model or self._request[0] != task:
             work = json.dumps(self._work_for(task, model), sort_keys=True)
-            self._path = self._folder / (task.id or "own") / H("fl/devices/v2", digest(encode(model)), work)
+            path = self._folder / (task.id or "own") / H("fl/devices/v2", digest(encode(model)), work)
+            if path != self._path and path.exists():
+                text = "Your devices have already trained this model of %s, so their saved update is used again."
+                warn(logger, "FL-WARN-REUSED-UPDATE", text, path.parent.name)
+            self._path = path
             self._request = (task, model)
         if self._path.exists():
             return True
@@ -186,6 +194,13 @@ class DeviceTrainer:
             then = json.loads(terms)
             now = {name: min(examples, then["most"]) for name, examples in ready.items()}
             if len({name for name, _ in now.items() ^ then["shares"].items()}) < self._collector.least:
+                warn(
+                    logger,
+                    "FL-WARN-REUSED-UPDATE",
+                    "Your devices do not train: their update from %s is sent again, because it had the same model and "
+                    "nearly the same numbers of records. To learn from changed files, start from another first model.",
+                    other.parent.name,
+                )
                 self._path.parent.mkdir(mode=0o700, exist_ok=True)
                 write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
                 write_atomically(self._path, other.read_bytes(), mode=PRIVATE, durable=True)

@@ -82,8 +82,8 @@ def test_device_and_sdk_read_the_same_numbers(tmp_path: Path, text: str, encodin
 @pytest.mark.parametrize(
     ("text", "code", "says"),
     [
-        (PLAIN.replace("12.345", "12 345 t"), "FL-DATA-INVALID", "row 2, force: is not a number"),
-        (PLAIN.replace("YES", "perhaps"), "FL-DATA-INVALID", "row 3, alarm: has a word"),
+        (PLAIN.replace("\n5,60", "\n5 t,60", 6), "FL-DATA-INVALID", "row 8, force: is not a number"),
+        (PLAIN.replace("60,no", "60,perhaps"), "FL-DATA-INVALID", "row 8, alarm: has a word"),
         (PLAIN.replace("force", "pressure"), "FL-DATA-HEADER", "no column for force"),
         (PLAIN.replace("5,60", "5000,60"), "FL-DATA-INVALID", "force: 101 of 106 values are not plausible"),
         (PLAIN.replace("hardened", "oil"), "FL-DATA-INVALID", "two headers stand for oil"),
@@ -91,7 +91,7 @@ def test_device_and_sdk_read_the_same_numbers(tmp_path: Path, text: str, encodin
         (PLAIN.splitlines()[0] + "\n", "FL-DATA-EMPTY", "no complete records"),
         (PLAIN.replace(",", " "), "FL-DATA-INVALID", "row 5 of records.csv has fewer cells"),
         (PLAIN.replace("force", "press force").replace(",", "\t"), "FL-DATA-HEADER", "no column for force"),
-        ("", "FL-DATA-HEADER", "no column for force, oil"),
+        ("", "FL-DATA-EMPTY", "is empty"),
     ],
 )
 def test_unreadable_device_table_is_rejected_with_row_and_column(
@@ -256,3 +256,36 @@ def test_organisations_reading_options_apply_on_each_device(tmp_path: Path) -> N
     assert np.array_equal(inputs, expected.x)
     with pytest.raises(DataError, match="alarm: is neither yes nor no"):
         OwnTable(path).examples(DATA)
+
+
+def test_a_few_rows_with_an_invalid_cell_are_skipped_and_named(tmp_path: Path) -> None:
+    expected = Table(written(tmp_path, HEADER + "".join(ROWS[2:])), columns_of(DATA))
+    table = Table(written(tmp_path, PLAIN.replace("12.345", "ERR").replace("YES", "perhaps")), columns_of(DATA))
+    assert np.array_equal(table.examples()[0], expected.examples()[0])
+    assert "invalid cell: 2 (row 2, force: is not a number; row 3, alarm: has a word" in table.note
+
+
+def test_a_rare_outcome_with_an_unknown_name_is_not_skipped(tmp_path: Path) -> None:
+    columns = columns_of(DataSpec(Schema((Number("force", high="9"), YesNo("worn")), "worn")).to_text())
+    text = "force,worn\n" + "1,no\n" * 100 + "2,broken\n"
+    assert len(Table(written(tmp_path, text), columns)) == 100
+    with pytest.raises(DeviceError, match="row 102, worn"):
+        Table(written(tmp_path, text + "3,broken\n"), columns)
+
+
+def test_an_example_with_nan_is_skipped_and_named(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
+    np.savez(tmp_path / "press.npz", x=[[1, 2]] * 30 + [[1, np.nan]], y=np.ones(31))
+    assert OwnData(tmp_path / "press.npz").count(None) == 30
+    assert "at index 30" in caplog.text
+
+
+@pytest.mark.parametrize(("text", "is_empty"), [("", True), (HEADER, True), ("".join(ROWS), False)])
+def test_a_rotated_table_is_waited_for_but_a_wrong_one_is_not(tmp_path: Path, text: str, is_empty: bool) -> None:
+    task = {"kind": "counts", "columns": columns_of(DATA)}
+    running = OwnData(written(tmp_path, PLAIN))
+    running.count(task)
+    started = OwnData(written(tmp_path, text))
+    for data, waits in (running, True), (running, True), (started, is_empty), (OwnData(tmp_path / "typo.csv"), False):
+        with pytest.raises(DeviceError) as error:
+            data.count(task)
+        assert data.can_recover(error.value) == waits

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -198,3 +199,34 @@ def test_a_service_without_devices_or_on_a_port_that_is_taken_says_so(plant: Pla
         with pytest.raises(DeviceError) as refused:
             DeviceTrainer(plant.folder / "devices", address)
         assert refused.value.code == "FL-DEVICE-LISTEN"
+
+
+@pytest.mark.parametrize("task", ["wear", "wear-2"])
+def test_a_reused_update_gets_a_warning(plant: Plant, task: str, caplog: pytest.LogCaptureFixture) -> None:
+    trainer = plant.start()
+    gather(trainer, [plant.machine(name) for name in plant.names])
+    trainer.train(TASK, NETWORK.initial, SEED)
+    assert "FL-WARN-REUSED-UPDATE" not in caplog.text
+    plant.start().train(replace(TASK, id=task), NETWORK.initial, SEED)
+    assert caplog.text.count("FL-WARN-REUSED-UPDATE") == 1
+
+
+def test_a_machine_trains_again_after_its_file_was_rotated(plant: Plant, monkeypatch, caplog) -> None:
+    trainer, machine = plant.start(least=1), plant.machine("press-0")
+    file = plant.folder / "press-0.npz"
+    content = file.read_bytes()
+    steps(machine)
+    file.unlink()
+    later = [content[:100], content]
+
+    def pause(_seconds: float) -> None:
+        if later:
+            file.write_bytes(later.pop(0))
+        elif trainer.answers_at_once(TASK, NETWORK.initial, SEED):
+            raise SystemExit
+
+    monkeypatch.setattr("fl_device.client.time", SimpleNamespace(sleep=pause))
+    with pytest.raises(SystemExit):
+        machine.run()
+    assert machine.sent == 1
+    assert caplog.text.count("skipping rounds until the file can be used") == 2

@@ -16,7 +16,7 @@ from fabric_fl.ledger.display_names import called
 if TYPE_CHECKING:
     from fl_chaincode.records import Offer
 
-_COLUMNS = ("SELLER", "OFFER", "TOKENS", "PRICE", "CURRENCY", "STATUS", "BUYER", "REFERENCE", "ENDED BY")
+_COLUMNS = ("SELLER", "OFFER", "TOKENS", "PRICE", "CURRENCY", "STATUS", "BUYER", "REFERENCE", "ENDED BY", "TERMS")
 _STATUSES = ("open", "taken", "settled", "withdrawn", "cancelled")
 
 
@@ -159,4 +159,5 @@ def _offer_table_row(offer: Offer) -> tuple[object, ...]:
     return (
         *(called(offer.seller), offer.request_id, offer.amount, in_major_units(offer.price, offer.currency)),
         *(offer.currency, offer.status, called(offer.buyer or ""), offer.reference, offer.ended_by),
+        offer.terms or None,
     )

@@ -29,15 +29,27 @@ def orders() -> None:
 @click.argument("service")
 @click.argument("quantity", type=click.IntRange(1))
 @click.argument("job")
+@click.option("--max-price", type=click.IntRange(1), help="Order only if one unit costs at most so many tokens.")
 @with_request_id
 @with_profile
 @with_output
-def place(provider: str, service: str, quantity: int, job: str, request_id: str, profile: Path, out: Output) -> None:
+def place(
+    provider: str,
+    service: str,
+    quantity: int,
+    job: str,
+    max_price: int | None,
+    request_id: str,
+    profile: Path,
+    out: Output,
+) -> None:
     """Order QUANTITY units of PROVIDER's SERVICE for JOB at its present price, and lock the tokens."""
     from fabric_fl.workspace import trading
 
     with open_session(profile) as session:
-        done = trading.place_order(wallet_of(session), session.msp_id_of(provider), service, quantity, job, request_id)
+        done = trading.place_order(
+            wallet_of(session), session.msp_id_of(provider), service, quantity, job, request_id, max_price=max_price
+        )
     out.text(done.message, done.record.to_json())
 
 

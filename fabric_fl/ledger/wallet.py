@@ -59,16 +59,27 @@ class Wallet:
         request_id: str | None = None,
         *,
         version: int | None = None,
+        max_price: int | None = None,
     ) -> Order:
         """Order `quantity` units of a provider's computing service, and hold the tokens that they cost in escrow.
 
         `version` is the version number of the provider's price list that the buyer saw: the order is rejected if the
-        provider has published a newer list. If `version` is None, the current prices apply.
+        provider has published a newer list. If `version` is None, the current prices apply. The order is also rejected
+        if one unit costs more than `max_price` tokens.
         """
         listed = self.ledger.prices(provider)
         at_version = "" if version is None else f", version={version}"
+        at_price = "" if max_price is None else f", max_price={max_price}"
+        earlier = self._earlier_request_record(Order, request_id)
+        if max_price is not None and earlier is None:
+            _require_integer_token_amount(max_price)
+            if (price := listed.services.get(service, 0)) > max_price:
+                raise LedgerRefused(
+                    "FL-PRICE-CHANGED",
+                    f"one {service} costs {price} tokens, which is above your limit of {max_price}",
+                    remedy="Nothing was ordered. Raise the limit, or choose another provider: `fabric-fl prices show`.",
+                )
         if version is None:
-            earlier = self._earlier_request_record(Order, request_id)
             version = earlier["version"] if earlier else listed.version
         return self._pay(
             Order,
@@ -77,7 +88,9 @@ class Wallet:
             lambda name, entries: self.ledger.place_order(
                 name, entries, provider=provider, service=service, version=version, quantity=quantity, job=job
             ),
-            lambda name: f"order({provider!r}, {service!r}, {quantity}, job={job!r}, request_id={name!r}{at_version})",
+            lambda name: (
+                f"order({provider!r}, {service!r}, {quantity}, job={job!r}, request_id={name!r}{at_version}{at_price})"
+            ),
         )
 
     def offer(self, tokens: int, price: int, currency: str, terms: str = "", request_id: str | None = None) -> Offer:

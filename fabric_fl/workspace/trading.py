@@ -12,7 +12,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import called, organisations
 from fabric_fl.ledger.wallet import Wallet
-from fabric_fl.workspace.actions import ActionResult, offer_sentence, order_sentence
+from fabric_fl.reporting.trades import offer_sentence, order_sentence
+from fabric_fl.workspace.actions import ActionResult
 from fl_chaincode.records import Offer, Order, Publication, Transfer
 
 
@@ -50,10 +51,20 @@ def publish_prices(
 
 
 def place_order(
-    wallet: Wallet, provider: str, service: str, quantity: int, job: str, request_id: str, *, version: int | None = None
+    wallet: Wallet,
+    provider: str,
+    service: str,
+    quantity: int,
+    job: str,
+    request_id: str,
+    *,
+    version: int | None = None,
+    max_price: int | None = None,
 ) -> ActionResult[Order]:
     """Order units of a provider's compute service, and lock the tokens that they cost."""
-    return _order_action_result(wallet.order(provider, service, quantity, job, request_id, version=version))
+    return _order_action_result(
+        wallet.order(provider, service, quantity, job, request_id, version=version, max_price=max_price)
+    )
 
 
 def confirm_order(ledger: FLLedger, order: str) -> ActionResult[Order]:

@@ -88,9 +88,14 @@ def test_a_disputed_order_is_ended_by_the_vote_that_completes_a_majority(call, r
 def test_tokens_are_offered_taken_and_paid_for(call, rich):
     make = ("market", "offer", 40, 1000, "EUR", "--terms", "by transfer", "--request-id", "s1")
     for _ in range(2):
-        assert call(*make).stdout == f"Offer s1 of {ONE} is open: 40 tokens for 10.00 EUR.\n"
+        assert (
+            call(*make).stdout == f"Offer s1 of {ONE} is open: 40 tokens for 10.00 EUR, on the terms “by transfer”.\n"
+        )
     taken = call("market", "take", "Org1MSP", "s1", "invoice 7", organisation=2)
-    assert taken.stdout == f"Offer s1 of {ONE} is taken by {TWO}, reference invoice 7: 40 tokens for 10.00 EUR.\n"
+    assert (
+        taken.stdout == f"Offer s1 of {ONE} is taken by {TWO}, reference invoice 7: 40 tokens for 10.00 EUR, "
+        "on the terms “by transfer”.\n"
+    )
     wrong = call("market", "confirm", "s1", "invoice 8")
     assert wrong.stderr.startswith("error FL-OFFER-REFERENCE: ")
     assert "is settled" in call("market", "confirm", "s1", "invoice 7").stdout
@@ -105,6 +110,7 @@ def test_tokens_are_offered_taken_and_paid_for(call, rich):
         "Hospital 2",
         "invoice 7",
         "confirmation",
+        "by transfer",
     ]
     assert call("market", "volumes").stdout.splitlines()[1].split() == ["tokens", "EUR", "1", "40", "10.00"]
 
@@ -172,3 +178,30 @@ def test_ledger_client_paginates_records_and_history(rich):
         ledger.register(f"name {number}")
     names = [version.record["name"] for version in ledger.history("participant/Org1MSP", page_size=2)]
     assert names == ["name 2", "name 1", "name 0", "Hospital 1"]
+
+
+def test_an_order_above_the_buyers_limit_locks_nothing(call, rich):
+    place = ("orders", "place", "Org2MSP", "gpu-hour", 4, "train", "--max-price", 3, "--request-id")
+    call("prices", "publish", "gpu-hour=3", organisation=2)
+    assert call(*place, "o1").exit_code == 0
+    call("prices", "publish", "gpu-hour=4", organisation=2)
+    assert "costs 4 tokens, which is above your limit of 3" in call(*place, "o2").stderr
+    assert call(*place, "o1").exit_code == 0
+    assert rich["Org1MSP"].balance("Org1MSP") == 88
+
+
+def test_only_the_two_parties_see_a_trade_until_it_has_ended(call, rich):
+    def shown(text):
+        return [text in call("todo", organisation=number).stdout for number in (1, 2, 3)]
+
+    call("prices", "publish", "gpu-hour=3", organisation=2)
+    call("orders", "place", "Org2MSP", "gpu-hour", 4, "train", "--request-id", "o1")
+    call("market", "offer", 40, 1000, "EUR", "--terms", "plus VAT", "--request-id", "sale")
+    assert "plus VAT" in call("market", "list").stdout
+    assert not any(shown("plus VAT"))
+    call("market", "take", "Org1MSP", "sale", "invoice 7", organisation=3)
+    assert shown("for 12 tokens. The job is “train”.") == [True, True, False]
+    assert shown("10.00 EUR, on the terms “plus VAT”") == [True, False, True]
+    call("orders", "confirm", "o1")
+    call("market", "confirm", "sale", "invoice 7")
+    assert not any(shown("12 tokens") + shown("plus VAT"))

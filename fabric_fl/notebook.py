@@ -190,7 +190,8 @@ def plot_history(task: Task, rows: Sequence[Mapping[str, Any]], metric: str | No
     axes.legend(frameon=False)
     rounding = Rounding.of(task, measured.values())
     precision = f" (rounded, ±{rounding.step / 2:g})" if rounding.is_stepped(chosen, values[-1]) else ""
-    return _style_axes(axes, xlabel="model", ylabel=chosen + precision, title=task.id)
+    precision += f" ({rounding.conversion(chosen)})" if rounding.conversion(chosen) else ""
+    return _style_axes(axes, xlabel="model", ylabel=rounding.label(chosen) + precision, title=task.id)
 
 
 def plot_contributions(found: Contributions, names: Mapping[str, str] | None = None, title: str = "") -> Axes:

@@ -182,6 +182,7 @@ def run(
     from fabric_fl.learning import LogTrainer, NoData
     from fabric_fl.learning.registry import CROSSED, kind_of, require_trainer
     from fabric_fl.participant import Participant
+    from fabric_fl.reporting.target_scale import target_scale
     from fabric_fl.tasks.taskgroup import COUNTS, counted_task
     from fabric_fl.workspace.approval_requests import ApprovalCheck, RunInputs
     from fabric_fl.workspace.folder import Workspace
@@ -268,6 +269,8 @@ def run(
             return
         metrics = me.evaluate(model) if holdout and not kind_of(kind).is_counting else {}
         text = "".join(f", {name} {value:.4f}" for name, value in sorted(metrics.items()))
+        if (scale := target_scale(model.task)) and (note := scale.note(metrics)):
+            text += f"\n{note}"
         value = {"task": task, "model": model.number, "digest": model.digest, "metrics": metrics}
         if kind_of(kind).is_counting:
             follows = counted_task(task)

@@ -126,9 +126,9 @@ def _short_status_line(progress: RoundProgress, rounding: Rounding) -> str:
 
     if progress.status == COMMITTED:
         measured = (
-            f"{name} {metric_text(name, value, rounding)}"
+            f"{rounding.label(name)} {metric_text(name, value, rounding)}"
             if is_capped(value) or rounding.is_stepped(name, value)
-            else f"{name} {value:.3g}"
+            else f"{rounding.label(name)} {value:.3g}"
             for name, value in metric_values(progress.metrics).items()
         )
         return ", ".join((f"round {progress.round}: model {progress.j} committed", *measured))
@@ -177,7 +177,7 @@ def _details(progress: RoundProgress) -> Iterator[str]:
 
 def _format_round_metrics(progress: RoundProgress, rounding: Rounding) -> str:
     values = metric_values(progress.metrics)
-    listed = " ".join(f"{name} {metric_text(name, value, rounding)}" for name, value in values.items())
+    listed = " ".join(f"{rounding.label(name)} {metric_text(name, value, rounding)}" for name, value in values.items())
     examples = examples_in(progress.metrics)
     return listed if examples is None else f"{listed} on {examples} examples"
 

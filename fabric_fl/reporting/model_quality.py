@@ -45,6 +45,7 @@ class Outcome:
         is_one_site: Whether only one validator has measured `value`, which is then no median.
         metrics: All metrics of the best model.
         loss_function: The name of the model's loss function.
+        is_rule: Whether the model is a rule for decisions, whose loss does not show its quality.
     """
 
     metric: str
@@ -60,6 +61,7 @@ class Outcome:
     is_one_site: bool = False
     metrics: Mapping[str, float] = field(default_factory=dict, hash=False)
     loss_function: str = ""
+    is_rule: bool = False
 
     @property
     def per_hundred(self) -> str:
@@ -117,6 +119,7 @@ def outcome(
         rounding,
         metrics=measured[best],
         loss_function=loss,
+        is_rule=terms is not None and terms.policy is not None,
     )
 
 

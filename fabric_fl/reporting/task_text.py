@@ -11,6 +11,7 @@ from fabric_fl.ledger.display_names import capitalised
 from fabric_fl.reporting.actions import learns_from_logs
 from fabric_fl.reporting.joint_task_text import joint_task_text
 from fabric_fl.reporting.payments import equal_payment
+from fabric_fl.reporting.target_scale import SCALED_METRICS, scale_in
 from fabric_fl.reporting.validators import quorum_risk
 from fl_chaincode.specification import GUARDED_UPDATES, SETTINGS
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
@@ -158,13 +159,16 @@ def _end(task: dict[str, Any], is_analysis: bool) -> str:
     stop, most = task.get("stop"), count_of(task["rounds"], "round" if is_analysis else "model")
     if is_analysis and stop and stop["metric"] == "step":
         return f"It ends when the numbers no longer change, after {most} at most."
-    return f"It ends after {most}" + (f", or earlier: {_stop_rule_phrase(stop)}." if stop else ".")
+    return f"It ends after {most}" + (f", or earlier: {_stop_rule_phrase(stop, task.get('data'))}." if stop else ".")
 
 
-def _stop_rule_phrase(stop: dict[str, Any]) -> str:
+def _stop_rule_phrase(stop: dict[str, Any], data: str | None) -> str:
     parts = []
     if stop["target"] is not None:
-        parts.append(f"when {stop['metric']} reaches {stop['target'] / 1e6:g}")
+        target = stop["target"] / 1e6
+        scale = scale_in(data) if stop["metric"] in SCALED_METRICS else None
+        meaning = f" (scaled; {scale.in_unit(target)})" if scale else ""
+        parts.append(f"when {stop['metric']} reaches {target:g}{meaning}")
     if stop["patience"] is not None:
         parts.append(f"when {stop['metric']} has not improved for {count_of(stop['patience'], 'model')}")
     return " or ".join(parts)

@@ -55,6 +55,7 @@ class Plot:
         guess: The metric's value for the simplest guess, drawn as a baseline; None if it is unknown.
         guess_name: What the legend calls the baseline.
         precision: How coarsely a masked task has rounded the metric, such as "±0.1"; "" if it is no such proportion.
+        conversion: What a scaled metric means, such as "1 means 70 cycles"; "" if it is not scaled.
     """
 
     metric: str
@@ -67,6 +68,7 @@ class Plot:
     guess: Tick | None = None
     guess_name: str = "simplest guess"
     precision: str = ""
+    conversion: str = ""
 
     @property
     def has_median(self) -> bool:
@@ -148,7 +150,7 @@ def sparkline(measured: Mapping[int, RoundMetrics], rounding: Rounding = EXACT) 
         for round_, value in overall[metric]
     ]
     first, last = (figure(metric, value, digits, rounding) for value in (values[0], values[-1]))
-    return Sparkline(metric, _svg_path(points), first, last)
+    return Sparkline(rounding.label(metric), _svg_path(points), first, last)
 
 
 def _median_curves(measured: Mapping[int, RoundMetrics]) -> Mapping[str, _Points]:
@@ -236,6 +238,7 @@ def _line_chart(
         return f"{value:.2f}" if digits is None else figure(metric, value, digits, rounding)
 
     step = max((each.step for each in roundings.values() if each.is_stepped(metric, values[-1])), default=0)
+    conversions = {each.conversion(metric) for name, each in roundings.items() if name in curves}
 
     lines = []
     colours = [msp_id for msp_id in dict.fromkeys((*order, *curves)) if msp_id]
@@ -260,6 +263,7 @@ def _line_chart(
         up=tuple(Tick(round(y(at), 1), f"{at:.6g}") for at in ticks),
         guess=None if guess is None else Tick(round(y(guess), 1), text(guess)),
         precision=f"±{step / 2:g}" if step else "",
+        conversion=max(conversions, default="") if len(conversions) < 2 else "differently in each task",
     )
 
 

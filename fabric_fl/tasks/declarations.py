@@ -8,7 +8,7 @@ import io
 import os
 from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from fabric_fl.data import ReadingOptions
 from fabric_fl.data.packed import open_arrays
@@ -18,6 +18,9 @@ from fabric_fl.learning.privacy.keys import declaring_key
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Declaration
 from fl_device.npz import read_arrays
+
+if TYPE_CHECKING:
+    from fabric_fl.tabular.offline_rl.transitions import Log
 
 _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
 _CHUNK_BYTES = 1 << 20  # bytes that are read at once
@@ -44,7 +47,7 @@ def declare_data(
         ledger: The ledger, connected as the organisation that owns the data.
         msp_id: MSP ID of that organisation.
         purpose: The purpose for which the data may be used; tasks name it.
-        data: A table, an .npz file with arrays x and y, or a packed folder.
+        data: A table, an .npz file with arrays x and y or a log of decisions, or a packed folder.
         last_round: The last round of any task that may use the data; None for no limit.
         reading: Options for reading a table, such as its sheet.
         private: The organisation's private folder, which has the key. None uses the user's state directory
@@ -66,7 +69,7 @@ def declare_data(
 
 
 def declare_examples(ledger: FLLedger, msp_id: str, purpose: str, data: Any, private: Path) -> Declaration:
-    """Record on the ledger that arrays (features, labels) or a DataFrame may be used for a purpose.
+    """Record on the ledger that arrays (features, labels), a log's arrays or a DataFrame may be used for a purpose.
 
     As with `declare_data`, the ledger gets only the number of examples and a keyed digest.
 
@@ -105,6 +108,11 @@ def _digest_and_count(data: Any, key: bytes) -> tuple[str, int]:
         data.to_csv(_HashingFile(keyed), index=False)
     elif hasattr(data, "to_csv") or hasattr(data, "write_csv"):  # such as polars
         keyed.update((data.to_csv(index=False) if hasattr(data, "to_csv") else data.write_csv()).encode())
+    elif isinstance(data, tuple | list) and len(data) in (4, 5):
+        log = _read_log(data)
+        for part in log:
+            keyed.update(part.astype("<f8").tobytes())
+        data = log.action
     elif isinstance(data, tuple | list):
         data = Examples.of(data)
         for x, y in data.parts():
@@ -182,10 +190,21 @@ def count_examples(data: Path, reading: ReadingOptions | None) -> int:
         return len(open_arrays(data).x)
     if not holds_arrays(data):
         return count_records(data, reading)
-    count, labels = (len(array) if array.ndim else 0 for array in read_arrays(data, _data_file_error))
+    arrays = read_arrays(
+        data, _data_file_error, lambda names: () if "state" in names and "x" not in names else ("x", "y")
+    )
+    if not arrays:
+        return len(_read_log(data).action)
+    count, labels = (len(array) if array.ndim else 0 for array in arrays)
     if count != labels or not count:
         raise _data_file_error(f"{data} has {count} rows in x and {labels} in y")
     return count
+
+
+def _read_log(data: Any) -> Log:
+    from fabric_fl.tabular.offline_rl.transitions import Log
+
+    return Log.of(data)
 
 
 def _data_file_error(message: str) -> DataError:

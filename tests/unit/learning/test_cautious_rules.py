@@ -5,11 +5,13 @@ from collections import Counter
 import numpy as np
 import pytest
 from drawn_decisions import LOGGED_RULES, Problem
+from network_in_memory import temporary_network
 from soaking import times
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec
 from fabric_fl.data.policy import Policy
+from fabric_fl.errors import FabricFLError
 from fabric_fl.examples import machines
 from fabric_fl.learning import LogTrainer, TrainingTask, decide
 from fabric_fl.learning.models.defaults import describe_q_network
@@ -75,3 +77,33 @@ def test_logs_of_a_calendar_get_no_warning(caplog):
     for history in machines.logs_of(0):
         LogTrainer(history.log).check(*task_with(machines.POLICY))
     assert not codes(caplog)
+
+
+@pytest.mark.parametrize(("bonus", "shares"), [(0, "stay 50.0% (log: 75.0%), go 50.0%"), (3, "go 100.0% (log: 25.0%)")])
+def test_a_job_compares_the_rule_with_its_log_and_warns_if_it_is_constant(bonus, shares, caplog):
+    state, action = np.tile([-1, 1], 100), np.arange(200) < 50
+    policy = {"actions": ["stay", "go"], "state": ["light"], "discount": 0, "caution": 0.05}
+    with temporary_network(["Plant"]) as network:
+        network["Plant"].create_task("rule", {"kind": "numpy-mlp"}, policy=policy, rounds=2, training={"epochs": 20})
+        result = network["Plant"].train("rule", (state, action, action * (state + bonus), state))
+    assert DataSpec.from_text(result.committed.task.data).policy.caution == "0.05"
+    assert caplog.text.count(shares) == 1
+    assert ("FL-WARN-CONSTANT-RULE" in codes(caplog)) == bool(bonus)
+
+
+@pytest.mark.parametrize("is_file", [False, True])
+def test_a_log_is_declared_trained_with_noise_and_revoked(is_file, tmp_path):
+    log, other = (history.log for history in machines.logs_of(0)[:2])
+    np.savez(tmp_path / "log.npz", **log._asdict())
+    data = tmp_path / "log.npz" if is_file else tuple(log[:4])
+    settings = {"model": {"kind": "numpy-mlp"}, "policy": machines.POLICY.to_json(), "rounds": 1}
+    with temporary_network(["Plant"]) as network:
+        me = network["Plant"]
+        assert me.declare("upkeep", data, epsilon=10).num_examples == 240
+        me.create_task("noisy", purpose="upkeep", privacy={"epsilon": 3}, **settings)
+        assert me.train("noisy", data).number == 1
+        me.ledger.revoke("upkeep", 1)
+        me.create_task("later", **settings)
+        with pytest.raises(FabricFLError, match="FL-DATA-REVOKED"):
+            me.train("later", data)
+        assert me.train("later", other, without_noise=True).number == 1

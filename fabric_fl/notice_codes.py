@@ -85,6 +85,8 @@ MEANINGS = {
     "FL-WARN-UNSCALED": "Training works best if features and targets are about 1 in size. All organisations must scale "
     "them by the same numbers, such as those of `column_statistics`.",
     "FL-WARN-TABLE": "A table may not have been read as you intend. `fabric-fl docs data` says how to check it.",
+    "FL-WARN-TIME-SERIES": "Readings over time are not independent. Intervals can then be far too narrow, and a "
+    "held-out share can flatter a model: see `fabric-fl docs time-series`.",
     "FL-WARN-COLUMN-NAMES": "Without a schema, a model takes columns by position, whatever their names.",
     "FL-WARN-CLASSES": "Your data have another number of classes than the model, so their numbers may mean other "
     "classes than elsewhere.",
@@ -101,7 +103,7 @@ MEANINGS = {
     "actions are guesses. `caution` keeps the rule closer to the logs: see `fabric-fl docs decisions`.",
     "FL-WARN-CONSTANT-RULE": "The learnt rule takes the same action in all states of your log. That can be correct, "
     "but also follows from too few rounds, or from logs that cannot show a good rule: see `fabric-fl docs decisions`.",
-    "FL-WARN-REUSED-UPDATE": "Your devices have not trained, because an earlier task had the same model and training. "
+    "FL-WARN-REUSED-UPDATE": "Your devices have not trained, because they have trained the same model before. "
     "The difference of two updates could reveal a single device's: see `fabric-fl docs devices`.",
     # Your model and code
     "FL-WARN-NO-SCORES": "Your organisation does not score the others' updates. That needs held-out records, and with "

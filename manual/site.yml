@@ -96,6 +96,7 @@ nav:
       - analyse/results.md
       - analyse/crossing.md
       - analyse/decisions.md
+      - analyse/time-series.md
       - analyse/devices.md
   - Extend:
       - extend/own-library.md

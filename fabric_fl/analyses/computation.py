@@ -5,6 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Mapping
 from copy import copy
+from dataclasses import replace
 from typing import Any, ClassVar
 
 import numpy as np
@@ -197,7 +198,8 @@ class Study(ABC):
             return Flow.not_recorded(records, self.organisations)
         totals = encoding.totals(model[-self.width * self.flow_count :], self.organisations, self.width).tolist()
         yes_no = isinstance(self.target, YesNo)
-        return Flow.from_totals(totals, self.required, self.organisations, yes_no=yes_no, impossible=self.impossible)
+        flow = Flow.from_totals(totals, self.required, self.organisations, yes_no=yes_no, impossible=self.impossible)
+        return replace(flow, noun=self.terms.noun)
 
     @property
     def columns_read(self) -> tuple[str, ...]:

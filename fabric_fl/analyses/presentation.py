@@ -181,7 +181,7 @@ class Analysis(ABC):
         """
         columns = ((self.terms.schema.column(name), levels) for name, levels in self.plan.impossible.items())
         who = " or ".join(with_level(column, level) for column, levels in columns for level in levels)
-        return who and f"people {who} are excluded, because {self.outcome} is impossible in them"
+        return who and f"{self.terms.noun} {who} are excluded, because {self.outcome} is impossible in them"
 
     def reveals(self) -> Iterable[str]:
         """Return what the combined totals reveal about a single organisation, as clauses without a full stop."""

@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import shlex
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -27,6 +27,7 @@ from fabric_fl.cli.support.session import with_profile
 if TYPE_CHECKING:
     from fabric_fl.data import DataSpec, ReadingOptions, Schema, Table
     from fabric_fl.data.errors import Problem
+    from fabric_fl.data.linked_schema import LinkedLayout
     from fabric_fl.data.mapping.preview import TablePreview
     from fl_chaincode.records import Task
 
@@ -273,6 +274,9 @@ def check(
 
     record = _load_task(task, profile) if task is not None and schema is None else None
     terms = _schema_of(schema, task, profile) if record is None else _data_spec_of(record).schema
+    people: Mapping[str, str] = {}
+    if (linked := None if record is None else _data_spec_of(record).crossing) is not None:
+        terms, people = _own_part(linked, terms, profile)
     reading = with_confirmed(reading, file, task, profile)
     # A file that is too large for memory is read through a temporary folder.
     values = (
@@ -287,7 +291,11 @@ def check(
     used, remark = None, ""
     if not problems and complete < terms.least:
         problems = [f"complete records: {complete}; an organisation needs at least {terms.least} to take part"]
-    if record is not None and profile is not None and examined.table is not None and not problems:
+    if linked is not None and examined.table is not None and not problems:
+        problems, doubts = _check_identifiers(file, examined.table, linked, people, reading)
+        notes += doubts
+        remark = "" if problems else "How many of them are linked depends on the other tables."
+    elif record is not None and profile is not None and examined.table is not None and not problems:
         used, remark = _records_used(record, file, examined.table, reading, profile)
     questions = [question.sentence for question in examined.questions]
     lines = [*problems, *notes, *questions]
@@ -315,6 +323,35 @@ def check(
     out.text("\n".join(lines), value | {"questions": questions} | ({} if record is None else {"used": used}))
     if problems:
         sys.exit(1)
+
+
+def _own_part(linked: LinkedLayout, whole: Schema, profile: Path | None) -> tuple[Schema, Mapping[str, str]]:
+    """Return the columns that this organisation holds in a linked analysis, and the headers of its identifiers."""
+    from fabric_fl.cli.support.session import open_session
+    from fabric_fl.data import SchemaError
+
+    assert profile is not None  # The task was read with it.
+    with open_session(profile) as session:
+        part = linked.part(session.msp_id)
+    if part is None:
+        raise SchemaError("your organisation holds no columns of this task", remedy="Take part without --data.")
+    return linked.schema_of(whole, part.owner), part.people
+
+
+def _check_identifiers(
+    file: Path, table: Table, linked: LinkedLayout, headers: Mapping[str, str], reading: ReadingOptions
+) -> tuple[list[str], list[str]]:
+    """Return the problems and the warnings about the columns by which a table is linked."""
+    from fabric_fl.data import TableError
+    from fabric_fl.data.link_keys import identifier_doubts, read_identifiers
+
+    dates = [word for word, kind in linked.words.items() if kind == "date"]
+    complete = table.take(table.complete())
+    try:
+        people = read_identifiers(file, complete, headers, dates, reading)
+    except TableError as error:
+        return [f"{error.message}. {error.remedy}"], []
+    return [], list(identifier_doubts(people, headers, complete))
 
 
 def _records_used(

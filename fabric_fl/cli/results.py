@@ -40,6 +40,8 @@ if TYPE_CHECKING:
 @with_profile
 def results(task: str, number: int | None, form: str, decimal: str, profile: Path) -> None:
     """Show what TASK has found: coefficients, curves, a summary, or which columns its trees use."""
+    from fabric_fl.analyses.kinds.regressions import Regression
+    from fabric_fl.analyses.registry import analysis_of
     from fabric_fl.analyses.text.headline import headline
     from fabric_fl.analyses.text.related_tasks import context_of
     from fabric_fl.data.formats.export import csv_with_decimal_commas, formula_with_decimal_commas
@@ -47,6 +49,7 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
     from fabric_fl.learning.disclosure.history_store import AnalysisHistory
     from fabric_fl.learning.registry import part_of
     from fabric_fl.models import CommittedModels
+    from fabric_fl.reporting.model_quality import terms_of
     from hlf.profile import ConnectionProfile
 
     with open_session(profile) as session:
@@ -59,8 +62,10 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         answer = headline(record, report, context_of(session.ledger, record))
         warn_revoked(session.ledger, task, wanted)
     history = AnalysisHistory(ConnectionProfile.load(profile).participant.private)
+    terms = terms_of(record.data)
     flow = history.flow_of(task)  # of this organisation's records; None if unknown
-    own = " ".join(filter(None, (flow.sentence if flow else "", history.price_of(task))))
+    analysis = analysis_of(record.model.kind, record.model.architecture, terms) if terms else None
+    own = " ".join(filter(None, (flow.sentence_about(terms.noun) if flow and terms else "", history.price_of(task))))
     if not report.records and form in ("csv", "formula"):
         raise FabricFLError(
             report.title,
@@ -69,6 +74,8 @@ def results(task: str, number: int | None, form: str, decimal: str, profile: Pat
         )
     if form == "table":
         click.echo("\n".join(report_lines(report)))
+        if isinstance(analysis, Regression) and report.lines:
+            click.echo(analysis.assumption)
         if answer is not None and answer.sentence != f"{report.title.rstrip('.')}.":
             click.echo("\n".join(("", answer.lead, *answer.cautions)))
         if own:  # Not on standard output, which people pass on: these numbers stay in the organisation.

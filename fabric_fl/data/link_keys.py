@@ -5,23 +5,28 @@ They are never sent in the clear.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
+from fabric_fl._text import count_of
 from fabric_fl.data.clarifications import ORDER
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import Row
+from fabric_fl.data.identifiers import ROUNDED, Notation, has_decimal_mark, identifier, is_rounded
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.packed import is_folder
 from fabric_fl.data.parsing.dates import ORDERS, days_of
 from fabric_fl.data.reader import numbered_rows
-from fabric_fl.data.subject_ids import ROUNDED, GroupCells, id_header_rank, is_identity, is_rounded, likeliest_id_column
+from fabric_fl.data.subject_ids import GroupCells, id_header_rank, is_identity, likeliest_id_column, replaced
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Integers, missing_in
 from fabric_fl.data.words import heading, word_of
+
+_KEPT_DIGITS = 15  # A spreadsheet replaces further digits with zeros.
+_MIN_LONG_NUMBERS = 10
 
 
 def read_identifiers(
@@ -60,11 +65,16 @@ def read_identifiers(
         column = [cells[row][number] for row in table.rows.tolist()]
         if (row := next((row for row in cells if is_rounded(cells[row][number])), None)) is not None:
             raise TableError(f"row {row}, {headers[word]}: {ROUNDED}", remedy="Then run the command again.")
-        people[word] = _parse_dates(headers[word], column, options) if word in dates else list(_cells_as_text(column))
+        people[word] = _parse_dates(headers[word], column, options) if word in dates else _read_column(column)
     return people
 
 
-def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = None) -> tuple[int, Integers] | None:
+def patient_numbers(
+    data: Any,
+    table: Table,
+    options: ReadingOptions | None = None,
+    stored: Callable[[Mapping[int, int]], Mapping[int, int]] = lambda _former: {},
+) -> tuple[int, Integers] | None:
     """Return (rank of the ID column's header, distinct hashed patient IDs) for a table; None if it has no IDs.
 
     The rank, from `id_header_rank`, says how surely the header names a patient ID: 0 is surest. The IDs come from the
@@ -74,6 +84,7 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
         data: The table's file or DataFrame. A database cursor or a folder from `data pack` is not searched for IDs.
         table: The table that was read from `data`.
         options: The table's reading options.
+        stored: A function that selects those of an earlier release's hashes that are still in use.
     """
     if table.groups is not None and table.schema.group is not None:
         kind, fingerprints = id_header_rank(table.schema.group.name), table.groups
@@ -83,10 +94,9 @@ def patient_numbers(data: Any, table: Table, options: ReadingOptions | None = No
         if place is None:
             return None
         cells = GroupCells(frozenset())
-        kind, fingerprints = (
-            id_header_rank(str(header[place])),
-            cells.read([cells.glance([row[place] for _, row in rows])]).values,
-        )
+        kind = id_header_rank(str(header[place]))
+        fingerprints = cells.settle(cells.read([cells.glance([row[place] for _, row in rows])]).values)
+        fingerprints = replaced(fingerprints, stored(cells.former))
     else:
         return None
     known = np.unique(fingerprints[fingerprints != missing_in(fingerprints)])
@@ -105,9 +115,32 @@ def _column_index(header: Row, name: str) -> int:
     return places[0]
 
 
-def _cells_as_text(column: Sequence[object]) -> Iterator[str]:
-    for cell in column:
-        yield cell if isinstance(cell, str) else word_of(cell)
+def _read_column(column: Sequence[object]) -> list[str]:
+    """Return a column's identifiers as text, each whole number with only its digits."""
+    words, notation = [*map(word_of, column)], Notation()
+    for word in words:
+        notation.add(word)
+    whole = notation.whole_numbers()
+    return [
+        word.replace(word[-4], "") if notation.has_thousands(word) else whole.get(word) or identifier(word)
+        for word in words
+    ]
+
+
+def identifier_doubts(people: Mapping[str, Sequence[str]], headers: Mapping[str, str], table: Table) -> Iterator[str]:
+    """Yield a warning for each column of `read_identifiers` whose numbers may not match another table's."""
+    for word, texts in people.items():
+        if rows := [row for row, text in zip(table.rows.tolist(), texts, strict=True) if has_decimal_mark(text)]:
+            yield (
+                f"{headers[word]} has a point or comma that may mark decimals in {count_of(len(rows), 'row')}, first "
+                f"in row {rows[0]}. Such a number matches none without the mark: remove it if it only groups digits"
+            )
+        ends = [text[_KEPT_DIGITS:] for text in texts if len(text) > _KEPT_DIGITS and text.isdecimal()]
+        if len(ends) >= _MIN_LONG_NUMBERS and not "".join(ends).strip("0"):
+            yield (
+                f"{headers[word]} has only zeros after the first {_KEPT_DIGITS} digits. If a spreadsheet has rounded "
+                "these numbers, export the table again, with this column as text"
+            )
 
 
 def _parse_dates(name: str, column: Sequence[object], options: ReadingOptions | None) -> list[str]:

@@ -17,7 +17,7 @@ Each rounded count is right on average. "Available" is the sum of the published 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 import numpy as np
@@ -84,6 +84,7 @@ class Flow(Sequence[tuple[str, int]]):
         excluded_with_outcome: About how many of the excluded people had the outcome; None unless it is a yes-no column.
         is_recorded: False for an analysis that ran on an earlier release of fabric-fl. Those releases counted records
             rather than people, and did not count every exclusion.
+        noun: What is counted, such as "people", "machines" or "records".
     """
 
     analysed: int
@@ -92,6 +93,7 @@ class Flow(Sequence[tuple[str, int]]):
     exclusions: tuple[Exclusion, ...] = ()
     excluded_with_outcome: int | None = None
     is_recorded: bool = True
+    noun: str = field(default="people", compare=False)
 
     @staticmethod
     def size(columns: Sequence[str], impossible: Iterable[str] = ()) -> int:
@@ -166,10 +168,10 @@ class Flow(Sequence[tuple[str, int]]):
         if not self.is_recorded:
             return f"{NOT_RECORDED} It includes about {'; about '.join(parts)}." if parts else NOT_RECORDED
         if not parts:
-            return "No organisation excluded ten or more people."
+            return f"No organisation excluded ten or more {self.noun}."
         if len(parts) == 1:
-            return f"About {self.excluded:,} people were excluded {self.exclusions[0].why}."
-        return f"About {self.excluded:,} people were excluded: {'; '.join(parts)}."
+            return f"About {self.excluded:,} {self.noun} were excluded {self.exclusions[0].why}."
+        return f"About {self.excluded:,} {self.noun} were excluded: {'; '.join(parts)}."
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -187,8 +189,9 @@ class Flow(Sequence[tuple[str, int]]):
         about = "About" if self.is_recorded else "At least about"
         had = f"; {outcome} occurred in about {self.excluded_with_outcome:,} of them"
         return (
-            f"{about} {_lost(self.exclusions):,} of {self.analysed + _lost(self.exclusions):,} people were excluded"
-            f"{had if self.excluded_with_outcome else ''}. If they differ from the others, this result may be wrong."
+            f"{about} {_lost(self.exclusions):,} of {self.analysed + _lost(self.exclusions):,} {self.noun} were "
+            f"excluded{had if self.excluded_with_outcome else ''}. If they differ from the others, this "
+            "result may be wrong."
         )
 
     def __iter__(self) -> Iterator[tuple[str, int]]:
@@ -227,7 +230,7 @@ class Flow(Sequence[tuple[str, int]]):
     @property
     def _of_organisations(self) -> str:
         """The words that follow the sample size in a result's title, such as "records of 3 organisations"."""
-        noun = "people" if self.records != self.analysed else "record" if self.records == 1 else "records"
+        noun = self.noun if self.records != self.analysed else "record" if self.records == 1 else "records"
         return f"{noun} of {count_of(self.organisations, 'organisation')}"
 
 
@@ -305,10 +308,14 @@ class OwnFlow:
     @property
     def sentence(self) -> str:
         """Return a sentence for the organisation's staff with its exact numbers of analysed and excluded people."""
+        return self.sentence_about("patients")
+
+    def sentence_about(self, noun: str) -> str:
+        """Return `sentence` with the noun for what is counted, such as "records"."""
         reasons = "; ".join(f"{each.people:,} {each.why}" for each in self.exclusions if each.people)
         if not reasons:
-            return f"All {self.analysed:,} of your patients are analysed."
-        return f"{self.analysed:,} of your {self.available:,} patients are analysed. Excluded: {reasons}."
+            return f"All {self.analysed:,} of your {noun} are analysed."
+        return f"{self.analysed:,} of your {self.available:,} {noun} are analysed. Excluded: {reasons}."
 
     def totals(self, chance: KeyedUniform) -> list[int]:
         """Return this organisation's counts of analysed and excluded people, as a vector to be summed with the others'.

@@ -447,6 +447,8 @@ class _RowReader:
             findings.problems.append(Problem("there are no records below the header"))
         decimal = possible[DECIMAL][0] if len(possible[DECIMAL]) == 1 else None
         table = Table(self._schema, values, places, groups=groups, decimal=decimal)
+        if groups is not None and (cells := self._parsers[-1].group_cells) is not None:
+            table = replace(table, groups=cells.settle(groups), former_groups=cells.former)
         if self._meaning is not None and not findings.problems:
             table = self._meaning.settle(table, findings)
         if not findings.problems and (warning := constant_outcome_question(table)):

@@ -25,6 +25,7 @@ from fabric_fl.data.policy import Policy, policy_of
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import Number, Schema, canonical
 from fabric_fl.data.schemafile import schema_of
+from fabric_fl.data.subject_ids import counted_noun
 from fabric_fl.data.table import Table
 from fabric_fl.data.words import heading
 from hlf.osutil.strictyaml import load, loads
@@ -115,6 +116,11 @@ class DataSpec:
     def population(self) -> Population | None:
         """The patient population that the analysis plan names; None if there is no plan, or it names none."""
         return None if self.plan is None else self.plan.population
+
+    @property
+    def noun(self) -> str:
+        """What an analysis counts: "people" only if the schema links them or names them as its `group`."""
+        return "people" if self.crossing is not None else counted_noun(self.schema)
 
     @property
     def uncounted(self) -> DataSpec:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import hashlib
 import json
-import math
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
@@ -13,6 +12,8 @@ from typing import Self, TypeVar
 
 import numpy as np
 
+from fabric_fl.data.identifiers import Notation, identifier, is_rounded
+from fabric_fl.data.schema import Schema
 from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING, heading, without_zeros, word_of
 
@@ -42,12 +43,8 @@ _PLAIN = r"[^\W\d_][\w.-]*( [\w.-]+)*"  # Such a header needs no quotation marks
 _MIN_REPEATED_SHARE = 0.05  # IDs count as repeated if at least this share of the records repeats an earlier ID.
 _MISSING_ID = int(np.iinfo(np.int64).min)
 _ROUNDED = -1  # Marks an ID that has lost digits. No fingerprint is negative.
-_SCIENTIFIC = re.compile(r"[0-9](?:[.,]([0-9]+))?e\+?([1-9][0-9])")
-ROUNDED = (
-    "is a long number that a spreadsheet has rounded, so that different patients get the same one: export the table "
-    "again, with this column as text"
-)
-"""Why a cell such as 1.23457E+11 identifies no patient."""
+_MAX_DIGITS, _MAX_DECIMALS = 20, 18  # Erasure tries a number's spellings up to these lengths.
+_NOUNS: Mapping[int | None, str] = {0: "people", 1: "machines", 3: "machines"}
 
 
 def id_header_rank(header: str) -> int | None:
@@ -58,6 +55,11 @@ def id_header_rank(header: str) -> int | None:
         if any(match.group() == words or (match.re.groups and match[1]) for match in names.finditer(words)):
             return index
     return None
+
+
+def counted_noun(schema: Schema) -> str:
+    """Return what an analysis counts: the people, machines or groups of the schema's `group`, or else "records"."""
+    return "records" if schema.group is None else _NOUNS.get(id_header_rank(schema.group.name), "groups")
 
 
 def is_identity(header: str) -> bool:
@@ -136,7 +138,7 @@ def group_line(header: str) -> str:
 class GroupCells:
     """Converts the cells of a patient or machine ID column to 64-bit hashes (fingerprints).
 
-    The same patient has the same fingerprint in every file, even if a spreadsheet turned the ID 0017 into 17 or 17.0.
+    The same patient has the same fingerprint in every file, even if a spreadsheet turned the ID 0017 into 17 or 17,0.
 
     Args:
         missing: Normalised texts that mean a missing ID.
@@ -158,13 +160,24 @@ class GroupCells:
         rounded = prints == _ROUNDED
         return Block(np.where(rounded, _MISSING_ID, prints), rounded) if rounded.any() else Block(prints)
 
+    @property
+    def former(self) -> Mapping[int, int]:
+        """By fingerprint, the different one that releases up to 0.7.0 gave the same cell, such as 17,0."""
+        return self._known.former
 
-def is_rounded(cell: object) -> bool:
-    """Return whether a cell is a number of 12 or more digits, of which a spreadsheet has dropped the last ones."""
-    if isinstance(cell, float):
-        return 1e16 <= cell < math.inf  # spreadsheets keep 15 digits, and floating point hardly more
-    match = _SCIENTIFIC.fullmatch(cell.strip().lower()) if isinstance(cell, str) and "+" in cell else None
-    return match is not None and int(match[2]) > max(10, len(match[1] or ""))
+    def settle(self, prints: Integers) -> Integers:
+        """Return a whole column's fingerprints, in which 17.000 is 17 unless its mark may separate thousands."""
+        numbers = self._known.notation.whole_numbers()
+        self._known.former |= {_hash(number): _hash(word) for word, number in numbers.items() if "," in word}
+        return replaced(prints, {_hash(word): self._known[number] for word, number in numbers.items()})
+
+
+def replaced(prints: Integers, changes: Mapping[int, int]) -> Integers:
+    """Return fingerprints in which each key of `changes` is replaced by its value."""
+    if not changes:
+        return prints
+    known, places = np.unique(prints, return_inverse=True)
+    return np.array([changes.get(each, each) for each in known.tolist()], np.int64)[places]
 
 
 def fingerprint(name: str) -> int:
@@ -172,23 +185,48 @@ def fingerprint(name: str) -> int:
     return int(GroupCells(frozenset()).glance([name])[0])
 
 
+def possible_fingerprints(name: str) -> set[int]:
+    """Return the fingerprints under which this or an earlier release may have stored a patient or machine ID."""
+    word, spellings = identifier(name), {_former_identifier(word_of(name))}
+    if word.isdecimal() and len(word) <= _MAX_DIGITS:
+        padded = {word.zfill(width) for width in range(_MAX_DIGITS + 1)}
+        spellings |= {f"{whole},{'0' * count}" for whole in padded for count in range(1, _MAX_DECIMALS + 1)}
+        spellings |= {f"{int(word):.{count}e}" for count in range(_MAX_DECIMALS + 1)}
+        spellings = {each for each in spellings if identifier(each) == word}
+    elif word.endswith(",000"):
+        spellings.add(word.removesuffix(",000"))
+    return {fingerprint(name), *map(_hash, spellings)}
+
+
+def _former_identifier(word: str) -> str:
+    word = without_zeros(word)
+    return (word.lstrip("0") or "0") if word.isdecimal() else word
+
+
+def _hash(word: str) -> int:
+    return int.from_bytes(hashlib.sha256(f"fabric-fl/group/v1\0{word}".encode()).digest()[:8], "big") >> 1
+
+
 class _Fingerprints(dict[object, int]):
     """A cache of the hash (fingerprint) of each distinct ID cell."""
 
     def __init__(self, missing: frozenset[str]) -> None:
         self._missing = missing
+        self.notation = Notation()
+        self.former: dict[int, int] = {}
 
     def __missing__(self, cell: object) -> int:
-        word = without_zeros(word_of(cell))
-        if word.isdecimal():
-            word = word.lstrip("0") or "0"
-        if word in self._missing:
+        written = word_of(cell)
+        word = identifier(written)
+        if word in self._missing or written in self._missing:
             fingerprint = _MISSING_ID
         elif is_rounded(cell):
             fingerprint = _ROUNDED
         else:
-            digest = hashlib.sha256(f"fabric-fl/group/v1\0{word}".encode()).digest()
-            fingerprint = int.from_bytes(digest[:8], "big") >> 1
+            fingerprint = _hash(word)
+            self.notation.add(written)
+            if word != written and (former := _former_identifier(written)) != word:
+                self.former[fingerprint] = _hash(former)
         if len(self) < _CACHE_SIZE:
             self[cell] = fingerprint
         return fingerprint

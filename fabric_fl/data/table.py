@@ -36,6 +36,7 @@ class Table:
         questions: Questions that the owner has not answered yet. Each is also among the doubts.
         has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
         decimal: The decimal mark with which the numbers were read; None if either would do.
+        former_groups: By hash in `groups`, the one that releases up to 0.7.0 gave the same cell, if it differs.
     """
 
     schema: Schema
@@ -47,6 +48,7 @@ class Table:
     questions: tuple[Question, ...] = ()
     has_periods: bool = False
     decimal: str | None = field(default=None, compare=False)
+    former_groups: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -65,7 +67,8 @@ class Table:
         """Return a mask of the complete records: those with every value that the model needs."""
         if isinstance(self.values, FileColumns):
             return np.concatenate([stretch.complete() for stretch in self.stretches()] or [np.zeros(0, np.bool_)])
-        is_complete = self.given(self.schema.target)
+        target = self.schema.target  # In a linked analysis, another organisation may hold it.
+        is_complete = self.given(target) if target in self.values else np.ones(len(self), np.bool_)
         for column in self.schema.features:
             if column.needs_value:
                 is_complete &= self.given(column.name)

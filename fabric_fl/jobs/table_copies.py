@@ -9,9 +9,11 @@ from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
-from fabric_fl.data.subject_ids import fingerprint
+from fabric_fl.data.identifiers import is_rounded
+from fabric_fl.data.subject_ids import fingerprint, possible_fingerprints
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS
+from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS, stored_patients
+from fabric_fl.learning.errors import DataError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.display_names import listed
 from fl_chaincode.records import RUNNING
@@ -59,12 +61,18 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Erasure:
         name: The patient's name or number, as in the column that identifies patients (the schema's `group`).
 
     Raises:
-        DataError: A running analysis may include the patient.
+        DataError: A running analysis may include the patient, or the number has lost digits.
     """
-    patient, is_running = fingerprint(name), partial(_is_task_running, ledger)
+    if is_rounded(name):
+        message = f"{name} is a number that a spreadsheet has rounded"
+        raise DataError(message, code="FL-DATA-INVALID", remedy="Give the patient's number with all its digits.")
+    patients = stored_patients(private, possible_fingerprints(name)) or [fingerprint(name)]
+    is_running = partial(_is_task_running, ledger)
     histories = [DifferencingGuard(private, history) for history in (TOTALS, METRICS)]
     unsearchable = dict.fromkeys(task for history in histories for task in history.unsearchable_tasks())
-    found = dict.fromkeys(task for history in histories for task in history.forget_patient(patient, is_running))
+    found = dict.fromkeys(
+        task for history in histories for patient in patients for task in history.forget_patient(patient, is_running)
+    )
     return Erasure(tuple(found), tuple(unsearchable))
 
 

@@ -6,6 +6,7 @@ import hashlib
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,19 +14,20 @@ import numpy as np
 
 from fabric_fl.data import ReadingOptions, Table, TableError, read_table
 from fabric_fl.data.counts import require_enough
-from fabric_fl.data.link_keys import patient_numbers, read_identifiers
+from fabric_fl.data.link_keys import identifier_doubts, patient_numbers, read_identifiers
 from fabric_fl.data.quality.constant_outcome import constant_outcome_question
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
-from fabric_fl.data.subject_ids import FINGERPRINT_LIMIT
+from fabric_fl.data.subject_ids import FINGERPRINT_LIMIT, replaced
 from fabric_fl.data.values import Integers, Mask, missing_in
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.datasets.holdout import HoldoutFraction, HoldoutMemory
 from fabric_fl.learning.datasets.lazy_array import LazyRows
+from fabric_fl.learning.disclosure.history_store import stored_patients
 from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.learning.errors import DataError
-from fabric_fl.notices import warn
+from fabric_fl.notices import Notice, warn
 from fabric_fl.tabular.holdout_registry import FirstSchemas
 from fabric_fl.tabular.scaling_notices import scaling_notices
 
@@ -52,6 +54,7 @@ class OwnTable:
         reading: Reading options that resolve ambiguities in the file, such as which codes mean yes and no.
 
     Attributes:
+        private: The organisation's private folder; None if it is not known.
         rules: The organisation's disclosure rules for analyses.
         first: The saved schemas with which tables were first split, so that later tasks hold out the same records; None
             until `belongs_to` gives the table a private folder.
@@ -65,6 +68,7 @@ class OwnTable:
         self._data = data
         self._holdout = holdout
         self.reading = reading
+        self.private: Path | None = None
         self.rules = OwnRules()
         self.first: FirstSchemas | None = None
         self.memory: HoldoutMemory | None = None
@@ -80,6 +84,7 @@ class OwnTable:
         The rules are conditions for joining analyses, such as a minimum count; None keeps the current ones. The folder
         stores which records were held out before, so that later tasks hold out the same ones.
         """
+        self.private = private
         self.rules = rules or self.rules
         self.first, self.memory = FirstSchemas(private), HoldoutMemory(private)
 
@@ -197,7 +202,10 @@ class OwnTable:
             TableError: The table does not fit the schema.
         """
         table = usable(self.records(schema, held_out=False)[0])
-        return table, read_identifiers(self._data, table, headers, dates, self.reading)
+        people = read_identifiers(self._data, table, headers, dates, self.reading)
+        for doubt in identifier_doubts(people, headers, table):
+            warn(logger, "FL-WARN-TABLE", doubt)
+        return table, people
 
     def patient_numbers(self, schema: Schema) -> tuple[int, Integers] | None:
         """Return (rank of the ID column's header, distinct hashed patient IDs); None if the table has no IDs.
@@ -210,7 +218,8 @@ class OwnTable:
         """
         key = DataSpec(schema).to_text()
         if key not in self._numbers:
-            self._numbers[key] = patient_numbers(self._data, self.records(schema, held_out=False)[0], self.reading)
+            whole = self.records(schema, held_out=False)[0]
+            self._numbers[key] = patient_numbers(self._data, whole, self.reading, self._still_stored)
         return self._numbers[key]
 
     def parts(self, schema: Schema) -> tuple[Table, Table | None]:
@@ -236,7 +245,9 @@ class OwnTable:
             self._whole, self._parts = read_table(self._data, schema, self.reading), None
             self._schema = schema
             for doubt in self._whole.doubts:
-                warn(logger, "FL-WARN-TABLE", doubt)
+                warn(logger, doubt.code if isinstance(doubt, Notice) else "FL-WARN-TABLE", doubt)
+        if self._whole.former_groups and self.private is not None:
+            self._whole, self._parts = self._with_stored_groups(self._whole), None
         if not held_out:
             return self._whole, None
         if self._parts is None:
@@ -246,9 +257,21 @@ class OwnTable:
             else:
                 other = None if self._holdout is None else read_table(self._holdout, schema, self.reading)
                 for doubt in () if other is None or self._holdout is self._data else other.doubts:
-                    warn(logger, "FL-WARN-TABLE", "the holdout: %s", doubt)
+                    if not isinstance(doubt, Notice):  # A holdout may well be a time series.
+                        warn(logger, "FL-WARN-TABLE", "the holdout: %s", doubt)
+                other = None if other is None else self._with_stored_groups(other)
                 self._parts = self._without_held_out(self._whole, other), other
         return self._parts
+
+    def _with_stored_groups(self, table: Table) -> Table:
+        """Return a table whose patients keep the hashes under which earlier analyses have stored them."""
+        if table.groups is None or not table.former_groups:
+            return table
+        return replace(table, groups=replaced(table.groups, self._still_stored(table.former_groups)), former_groups={})
+
+    def _still_stored(self, former: Mapping[int, int]) -> Mapping[int, int]:
+        # One stored hash shows that an earlier release has read this table, and so has chosen its holdout by all.
+        return former if former and self.private and stored_patients(self.private, former.values()) else {}
 
     def _as_first_read(self, whole: Table) -> Table:
         """Read the table again with the schema of an earlier task, so that the same records are held out as then.

@@ -57,10 +57,11 @@ def people_tables(report: Report) -> Iterator[Table]:
     The first is the participant flow, with the numbers of people available, excluded and analysed. The second describes
     the people analysed.
     """
-    flow, title = report.flow, "People available, excluded and analysed"
+    flow = report.flow
+    title = f"{flow.noun if isinstance(flow, Flow) else 'records'} available, excluded and analysed".capitalize()
     if isinstance(flow, Flow):
         note = ROUNDING if flow.is_recorded and flow.exclusions else flow.sentence
-        yield Table("flow", title, ("", "people"), [*flow.lines], (note,))
+        yield Table("flow", title, ("", flow.noun), [*flow.lines], (note,))
     elif flow:  # A plug-in's analysis gives plain (label, number) pairs.
         yield Table("flow", title, ("", "records"), [(label, f"{number:,}") for label, number in flow], ())
     if report.people:

@@ -239,7 +239,7 @@ def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path):
         match_by_hand(east)
         east.opens("Take part")
         doctor.follows("This question")
-        doctor.reads("2,139 people analysed")
+        doctor.reads("2,139 records analysed")
         risks = re.search(
             r"three years: (\d+) in 100 with new therapy, (\d+) in 100", doctor.reads("After three years")
         )
@@ -265,7 +265,7 @@ def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path):
             manager.opens("Request approval" if manager is doctor else "Take part")
         approve(officer)
         luke.follows("This question")
-        luke.reads("686 people analysed")
+        luke.reads("686 records analysed")
         pooled = smf.logit("cens ~ horTh + C(site)", CANCER.assign(site=CANCER.index % 4)).fit(disp=False)
         ratio = re.search(r"Odds ratio ([\d.]+)", luke.reads("Odds ratio 0"))[1]
         assert float(ratio) == pytest.approx(np.exp(pooled.params["horTh[T.yes]"]), abs=0.006)

@@ -122,9 +122,9 @@ def _missing_value_notes(combined: Table1Totals, flow: Flow) -> Iterator[str]:
         elif people:
             hidden.append(column.name)
     if lacking:
-        yield f"People with a missing value: {', '.join(lacking)}."
+        yield f"{flow.noun.capitalize()} with a missing value: {', '.join(lacking)}."
     if hidden:
-        yield f"Missing values of {listed(hidden)} are not counted, because a cell has too few people."
+        yield f"Missing values of {listed(hidden)} are not counted, because a cell has too few {flow.noun}."
     elif not lacking:
         yield "No value in this table is missing."
 

@@ -94,6 +94,7 @@ def select_records(
     """
     study, studies = study_of(task), studies or DifferencingGuard(private)
     schema, columns = study.terms.schema, _columns(study)
+    table.private = private
     try:
         whole, held_out = table.records(schema, held_out=isinstance(study, Trees))
     except TableError as error:

@@ -129,7 +129,7 @@ class ComparativeAnalysis(Analysis):
         if not isinstance(report.flow, Flow) or not report.flow.is_recorded:
             yield "this analysis did not count how many people were excluded"
         elif report.flow.has_many_excluded:
-            yield "more than 5 in 100 people were excluded"
+            yield f"more than 5 in 100 {self.terms.noun} were excluded"
         others = self._adjusted_for(findings)
         if others and not self.plan.design.get(BEFORE_RANDOMISATION):
             yield f"the result is adjusted for {names(others)}, which may not have been known before randomisation"
@@ -144,7 +144,7 @@ class ComparativeAnalysis(Analysis):
             yield no_cause(self.outcome)
         if headline.p is not None and self._has_few_people(findings):
             columns = count_of(sum(column.has_estimate for column in findings.columns), "column")
-            yield f"There are few people for {columns}, so any difference may be exaggerated."
+            yield f"There are few {self.terms.noun} for {columns}, so any difference may be exaggerated."
         if isinstance(report.flow, Flow):
             yield report.flow.limitation(self.outcome)
         yield self.ineligible and f"{capitalised(self.ineligible)}."
@@ -183,7 +183,7 @@ class ComparativeAnalysis(Analysis):
         shorter = ", or observed one for a shorter time" * self.is_timed
         return (
             f"The {'risks' if self.is_risk else 'means'} are those of about {comparison.people:,} of the {people:,} "
-            f"people. The others are in an organisation that had too few people in a group{shorter}."
+            f"{self.terms.noun}. The others are in an organisation that had too few in a group{shorter}."
         )
 
     def _has_few_people(self, findings: Findings) -> bool:

@@ -48,13 +48,13 @@ def no_outcome(table: Table, terms: DataSpec, columns: Sequence[str]) -> Iterato
         risk = yes / max(yes, yes + no - people, 1)
         if people >= terms.schema.least and (not risk or (1 - risk) ** people < _UNLIKELY):
             others = f", but in {Scale.of_risks([risk]).value(risk)} elsewhere" if risk else ""
-            text = f"{outcome} occurred in none of your {people:,} people{others}. Was it recorded?"
+            text = f"{outcome} occurred in none of your {people:,} records{others}. Was it recorded?"
             yield Question.of(f"{target}:{RECORDED}", text, assumed="yes")
         return
     for name in columns:
         if levels := levels_without_outcome(table, name):
             column, members = terms.schema.column(name), sum(levels.values())
-            text = f"{outcome} occurred in none of your {members:,} people {with_level(column, ' or '.join(levels))}."
+            text = f"{outcome} occurred in none of your {members:,} records {with_level(column, ' or '.join(levels))}."
             yield Question.of(f"{name}:{POSSIBLE}", f"{text} Is it possible in them?", assumed="yes")
 
 

@@ -15,6 +15,7 @@ from fabric_fl.analyses.stats.sequential_testing import SIGNIFICANT
 from fabric_fl.analyses.survival.kaplanmeier import NOT_KNOWN
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.schema import Column, Number, Schema
+from fabric_fl.data.subject_ids import counted_noun
 
 MIN_OUTCOMES = 10
 """The least number of outcomes for a comparison, and for each coefficient of a model that can be trusted."""
@@ -96,14 +97,14 @@ class Wording:
             return self._all_columns_headline()
         if column.p is None:
             why = next((f": {effect.why}" for effect in column.effects if effect.why), "")
-            counted = f"People count only in organisations where {as_words(column.name)} is not the same for all."
+            counted = f"Records count only in organisations where {as_words(column.name)} is not the same for all."
             return Headline(f"There is no result for {as_words(column.name)}{why}.", counted, shows_ratio=False)
         return _OneColumn(self, self.schema.column(column.name), column, column.p).headline()
 
     @property
     def _people_or_records(self) -> str:
-        """Return the word for what was counted: "people" if each has one record, otherwise "records"."""
-        return "people" if self.findings.people in (None, self.findings.records) else "records"
+        """Return the word for what was counted: the schema's if each has one record, otherwise "records"."""
+        return counted_noun(self.schema) if self.findings.people in (None, self.findings.records) else "records"
 
     def _too_few_outcomes_headline(self) -> Headline | None:
         outcomes, name = self.measure.outcomes(self.findings), self.measure.outcome
@@ -158,7 +159,8 @@ class Wording:
             scale = Scale.of_risks([overall, prediction.low])
             sentence = f"Overall, the risk of {name} was {scale.value(overall)}."
             more.append(
-                f"For eight in ten people, the model predicts a risk of {scale.digits(prediction.low)} to "
+                f"For eight in ten {counted_noun(self.schema)}, the model predicts a risk of "
+                f"{scale.digits(prediction.low)} to "
                 f"{scale.value(prediction.high)}, depending on "
                 f"{names(column.name for column in findings.columns if column.has_estimate)}."
             )
@@ -167,7 +169,7 @@ class Wording:
                 f"In {100 * prediction.auc.value:.0f} of 100 pairs from one organisation, one person with {name} and "
                 f"one without, the model gives the one with {name} the higher risk; by chance, it would be 50."
             )
-        more.append("The model was fitted to these same people, so it is likely to do worse for others.")
+        more.append("The model was fitted to these same records, so it is likely to do worse for others.")
         return Headline(sentence, " ".join(more), p=p, claims=True, associated=self._associated())
 
     def _associated(self) -> tuple[str, ...]:
@@ -350,7 +352,7 @@ class _OneColumn:
             return Headline(
                 f"{sentence}: {both}.", f"That is {gap} (95% interval: {span}).", claims=True, shows_ratio=agrees
             )
-        per = f"Per {scale.base:,} people {group}, the data"
+        per = f"Per {scale.base:,} {counted_noun(self.wording.schema)} {group}, the data"
         if is_significant and comparison.time and direction is not None and agrees:
             sentence = f"{self._timing(comparison.groups[1].level, is_later=direction < 0)} ({p_text(self.p)})."
             risks = f"Risk within {duration(comparison.time)}: {both}."

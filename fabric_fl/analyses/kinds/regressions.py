@@ -154,7 +154,8 @@ class Regression(ComparativeAnalysis):
         if findings.people is None:
             clustered = "" if self.terms.schema.group is None or "v" not in self.fields else " and clustered by patient"
         else:
-            clustered = f" and clustered by patient ({findings.people:,} patients with {findings.records:,} records)"
+            noun = "patients" if self.terms.noun == "people" else self.terms.noun
+            clustered = f" and clustered by {noun[:-1]} ({findings.people:,} {noun} with {findings.records:,} records)"
             clustered *= findings.people < findings.records
         return f"Standard errors are robust ({self.sandwich}){clustered}."
 
@@ -167,10 +168,10 @@ class Regression(ComparativeAnalysis):
         if comparison.time:
             what += f" within {duration(comparison.time)}"
         if findings.curves is not None and not findings.curves.is_adjusted:
-            yield f"{what} are from the Kaplan-Meier curves of each organisation, weighted by its people."
+            yield f"{what} are from the Kaplan-Meier curves of each organisation, weighted by its {self.terms.noun}."
         else:
             delta = "; intervals use the delta method" * self.is_ratio
-            yield f"{what} are standardised to {comparison.people:,} people{delta}."
+            yield f"{what} are standardised to {comparison.people:,} {self.terms.noun}{delta}."
 
     def _test_sentences(self, findings: Findings) -> Iterator[str]:
         """Yield methods sentences about the hypothesis tests used and the minimum size of a compared group."""
@@ -186,8 +187,8 @@ class Regression(ComparativeAnalysis):
         if "v" in self.fields:
             least = self.terms.schema.least
             yield (
-                f"A group was compared only if it had {2 * least} people, with {(least + 1) // 2} at each of three "
-                f"organisations or {least} at each of two."
+                f"A group was compared only if it had {2 * least} {self.terms.noun}, with {(least + 1) // 2} at each "
+                f"of three organisations or {least} at each of two."
             )
 
     def limits(self, report: Report) -> Iterator[str]:
@@ -196,7 +197,15 @@ class Regression(ComparativeAnalysis):
             yield f"The results are not adjusted for {names(unused)}; the table says why."
         if not self.adjusts_for_organisation and self.terms.crossing is None:
             yield "All organisations share one intercept, so differences between them can confound the result."
+        yield self.assumption
         yield from super().limits(report)
+
+    @property
+    def assumption(self) -> str:
+        """The sentence that says which rows must be independent."""
+        group = self.terms.schema.group
+        unless = f", except for those with the same “{group.name}”" if group and "v" in self.fields else ""
+        return f"Intervals and p-values assume independent rows{unless}. Readings over time are seldom independent."
 
     def reveals(self) -> Sequence[str]:
         """Return a warning that, with few organisations, the totals can reveal each organisation's counts."""

@@ -110,7 +110,7 @@ class Survival(ComparativeAnalysis):
         """Yield the sentences of a paper's methods section: how the curves were estimated and groups were compared."""
         time, step = self.fields["time"], self.fields.get("step", 1)
         if not is_pooled(report):
-            yield f"The Kaplan-Meier curves of each organisation over “{time}” were weighted by its people."
+            yield f"The Kaplan-Meier curves of each organisation over “{time}” were weighted by its {self.terms.noun}."
         else:
             curves = "Life-table (actuarial)" if self.fields.get("v") == lifetable.VERSION else "Kaplan-Meier"
             steps = "" if step == 1 else f" in steps of {step:g}"

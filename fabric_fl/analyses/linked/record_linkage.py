@@ -15,6 +15,8 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.analyses.linked.mpc import UInt64, hashed, stream
+from fabric_fl.data.identifiers import has_decimal_mark, identifier
+from fabric_fl.data.words import NOTHING
 
 Places = npt.NDArray[np.int64]
 Key = tuple[str, ...]
@@ -47,7 +49,10 @@ def normalise(kind: str, word: str, text: str) -> str:
         text: The field's text in the table.
     """
     if kind == "number":
-        return "".join(filter(str.isalnum, unicodedata.normalize("NFKC", text).upper())).lstrip("0")
+        number = identifier(text)
+        if has_decimal_mark(number):
+            return number.replace(",", ".").lstrip("0")
+        return "" if number in NOTHING else "".join(filter(str.isalnum, number.upper())).lstrip("0")
     if word == _FIRST:
         text = re.split(r"[\s-]", text.strip(), maxsplit=1)[0]
     plain = unicodedata.normalize("NFKD", text).casefold().translate(_LETTERS)

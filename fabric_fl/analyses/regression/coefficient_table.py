@@ -397,7 +397,7 @@ def _diagnostic_notes(study: SharedRegression, fit: Fit, facts: dict[str, float]
     if "auc" in facts and fit.known:  # This AUC is optimistic, so an interval would often miss the true one.
         yield (
             f"AUC within organisations = {facts['auc']:.3f}, on the records that the model was fitted to. For other "
-            "people, it is likely to be lower."
+            "records, it is likely to be lower."
         )
     elif "auc" in facts:
         interval = f"{facts['auc_low']:.3f} to {facts['auc_high']:.3f}"

@@ -95,7 +95,8 @@ class GroupedSurvival(MultiRoundStudy):
             return
         if not verdicts.kept.any():
             least = self.terms.schema.least
-            yield f"There is one curve: of the groups of {self.by.name} only one has {2 * least} people or more."
+            enough = f"{2 * least} {self.terms.noun} or more"
+            yield f"There is one curve: of the groups of {self.by.name} only one has {enough}."
             return
         yield from self.design.merge_notes(verdicts)
 

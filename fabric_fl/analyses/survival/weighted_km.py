@@ -230,18 +230,18 @@ class WeightedCurves(GroupedSurvival):
             yield f"Do the groups differ ({name}, within organisations)? {result}."
         event, least = event_of(self.target.name), self.terms.schema.least
         if findings.curves is not None:
-            yield f"Each cell: the share without {event} by then, and about how many people were still observed."
+            yield f"Each cell: the share without {event} by then, and about how many were still observed."
             same = ", so that all groups have the same mix of organisations" if test else ""
-            yield f"Each organisation's Kaplan-Meier curves are rounded and weighted by its people{same}."
+            yield f"Each organisation's Kaplan-Meier curves are rounded and weighted by its {self.terms.noun}{same}."
         elif known["changing"][0] and self.by is not None:
             yield f"There are no curves, because {as_words(self.by.name)} changes over time. Use a Cox regression."
         elif not self.mix(known).end(known):
             yield (
-                f"There are no curves: they need {(least + 1) // 2} people of every group at each of three "
+                f"There are no curves: they need {(least + 1) // 2} {self.terms.noun} of every group at each of three "
                 f"organisations, or {least} at each of two, who were observed from time 0."
             )
         else:
-            yield f"There are no curves, because {event} occurred in too few people."
+            yield f"There are no curves, because {event} occurred in too few {self.terms.noun}."
 
 
 def _median(times: list[float], curve: Curve) -> str:

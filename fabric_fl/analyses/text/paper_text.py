@@ -82,7 +82,7 @@ class PaperText:
             as_words(each.name) for each in self.analysis.terms.schema.features if each.flagged and each.name in used
         ]
         if flagged:
-            yield f"People with a missing value of {listed(flagged)} formed a separate category."
+            yield f"Records with a missing value of {listed(flagged)} formed a separate category."
 
     def limits(self) -> Iterator[str]:
         """Yield the sentences of the draft paper's limitations section: the result's cautions and the method's."""

@@ -17,6 +17,7 @@ from fabric_fl.data.clarifications import LIMITS, SIGNS, UNIT, UNITS, Question
 from fabric_fl.data.errors import Problem
 from fabric_fl.data.formats.column_buffer import ColumnBuffer, new_buffer
 from fabric_fl.data.formats.source import Columns, Row, RowBlock, TypedCells
+from fabric_fl.data.identifiers import ROUNDED
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells, missing_words
@@ -31,7 +32,7 @@ from fabric_fl.data.quality.outliers import atypical, code_questions, unit_quest
 from fabric_fl.data.quality.rounding_loss import RoundingLoss
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.schemafile import units_of
-from fabric_fl.data.subject_ids import ROUNDED, GroupCells
+from fabric_fl.data.subject_ids import GroupCells
 from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import PLACEHOLDERS, folded, without_zeros
@@ -131,6 +132,7 @@ class ColumnParser:
         words = missing_words(column, (*missing, *answered))
         self.numbers: NumberCells | None = None
         self.formats: MixedFormats | None = None
+        self.group_cells: GroupCells | None = None
         self._seen: list[FirstPass] = []
         self._looked_up: list[Integers] = []
         self._dates: DateCells | None = None
@@ -147,7 +149,7 @@ class ColumnParser:
         elif isinstance(column, YesNo | Category):
             self._words = WordCells(column, words, said)
         elif isinstance(column, Group):
-            self._words = GroupCells(words)
+            self._words = self.group_cells = GroupCells(words)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
         self.candidates = {reading: ColumnCandidate(new_buffer(folder)) for reading in READINGS[self.open]}

@@ -74,10 +74,15 @@ def _looks_like_missing_code(code: str, steps: int, count: int, others: Integers
 
 def typical_range(column: Number, values: Integers) -> tuple[float, float] | None:
     """Return the range of the middle two thirds of a column's values, to two digits; None if there are too few."""
+    exact = _exact_range(column, values)
+    return None if exact is None else (float(f"{exact[0]:.2g}"), float(f"{exact[1]:.2g}"))
+
+
+def _exact_range(column: Number, values: Integers) -> tuple[float, float] | None:
     sample = _sample(values)
     if len(sample) < DEFAULT_MIN_COUNT:
         return None
-    low, high = (float(f"{end:.2g}") for end in np.quantile(sample, (1 / 6, 5 / 6)) / 10**column.decimals)
+    low, high = map(float, np.quantile(sample, (1 / 6, 5 / 6)) / 10**column.decimals)
     return low, high
 
 
@@ -86,8 +91,11 @@ def atypical(column: Number, values: Integers) -> str | None:
 
     The `usual` range is the one in which the schema expects two thirds of the values.
     """
-    own = typical_range(column, values)
-    if column.usual is None or own is None or (own[0] <= float(column.usual[1]) and own[1] >= float(column.usual[0])):
+    own, rounded = _exact_range(column, values), typical_range(column, values)
+    if column.usual is None or own is None or rounded is None:
+        return None
+    # A drafted schema has the rounded range, and a written one may have any digits.
+    if any(low <= float(column.usual[1]) and high >= float(column.usual[0]) for low, high in (own, rounded)):
         return None
     side, unit = "above" if own[0] > float(column.usual[1]) else "below", f" {column.unit}" if column.unit else ""
     return f"{column.name}: your typical values are far {side} the usual {' to '.join(column.usual)}{unit}"

@@ -22,6 +22,7 @@ from fabric_fl.data.formats.source import Row, RowBlock
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.header import Header
 from fabric_fl.data.parsing.numbers import COMMA, POINT, number_in
+from fabric_fl.data.quality.time_series import series_warning
 from fabric_fl.data.read_report import Findings
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.subject_ids import UndeclaredIdColumn, are_repeated
@@ -37,7 +38,7 @@ _COUNTS = re.compile(
 )
 _STARTS = re.compile(r"(t|time|interval|period)? ?(start|begin|beginn|from|von)( time| day)?|t0|time ?1")
 _STOPS = re.compile(r"(t|time|interval|period)? ?(stop|end|ende|to|bis)( time| day)?|t|time ?2")
-_SAMPLED_ROWS = 400  # This many rows decide whether a table has counts or periods.
+_SAMPLED_ROWS = 400  # This many rows decide whether a table has counts, periods or a time series.
 _MAX_SPARSITY = 50  # A table of counts has at least one in this many of all possible combinations.
 _MAX_COMPARED_ROWS = 4_000_000  # Duplicates are searched for among this many rows.
 # Chance does not repeat a run of `_MIN_RUN` rows, or `_MIN_DISTINCT` distinct rows all equally often.
@@ -116,6 +117,7 @@ class RowGrain:
         self._person = self._unnamed.position if self._unnamed is not None else next(iter(group), None)
         self._hashes: list[Indices] = []
         self._seen = 0
+        self._first: list[Row] = []
         self._count: int | None = None
         self._counts: list[int | None] = []
         self._periods: tuple[int, int] | None = None
@@ -138,7 +140,8 @@ class RowGrain:
             return cells if len(numbers) == len(is_record) else compress(cells, is_record)
 
         if not self._seen:
-            self._detect_count_and_period_columns([*islice(records(rows.rows()), _SAMPLED_ROWS)])
+            self._first = [*islice(records(rows.rows()), _SAMPLED_ROWS)]
+            self._detect_count_and_period_columns(self._first)
         if self._seen < _MAX_COMPARED_ROWS or self._answers.get(REPEATED_ROWS) == "exclude":
             self._hashes.append((hashes(rows) if hashes else _row_hashes(rows, len(is_record)))[is_record])
         self._seen += len(numbers)
@@ -174,6 +177,9 @@ class RowGrain:
         people, table = self._count_subjects(table), self._handle_duplicate_rows(table, findings)
         if self._answers.get(ROWS) == "visits":
             return _combine_visits(table, findings)
+        outcome = [position for position, name in self._read.items() if name == self._schema.target]
+        if warning := series_warning(self._row, self._first, outcome, table):
+            findings.doubts.append(warning)
         if people < len(table):
             if self._unnamed is not None and (doubt := self._unnamed.doubt()):
                 findings.doubts.append(doubt)

@@ -173,6 +173,7 @@ def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> P
     Raises:
         DataError: The table does not fit the schema.
     """
+    table.private = history.private
     patients = Patients.as_answered(terms.population, history.private, terms.schema.target)
     if terms.population is None:
         return patients
@@ -238,6 +239,7 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     choices = {each.id: f"Yes, all or some of them: {each.name}" for each in known}
     choices[NEW] = "No, these are other patients"
     question = Question("Are these patients also in an earlier question?", "", choices, option="population")
+    table.private = private
     history = AnalysisHistory(private)
     named = [(each, earlier) for earlier in history.others() for each in known if _is_about_population(earlier, each)]
     if not named:

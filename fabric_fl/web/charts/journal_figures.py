@@ -76,7 +76,7 @@ def figures(report: Report, target: str) -> Iterator[tuple[str, str]]:
         caption = f"The share without {name}{intervals}, and how many were still observed"
         yield caption, templates.get_template("figure_curves.svg").render(values)
     if report.calibration:
-        caption = f"Calibration: of people with similar risk, how many had {name}, with 95% intervals"
+        caption = f"Calibration: of those with similar risk, how many had {name}, with 95% intervals"
         yield caption, templates.get_template("figure_calibration.svg").render(tenths=report.calibration, target=name)
 
 

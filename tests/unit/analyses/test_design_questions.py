@@ -108,14 +108,14 @@ def cox(table, *, design, counts=None):
         (
             lambda: patients(lambda frame: frame.days < 0),
             "relapse:recorded",
-            "Relapse occurred in none of your 400 people. Was it recorded?",
+            "Relapse occurred in none of your 400 records. Was it recorded?",
             "yes",
             "no",
         ),
         (
             lambda: patients(lambda frame: (frame.days % 3 == 0) & (frame.sex == "female")),
             "sex:possible",
-            "Relapse occurred in none of your 200 people with sex male. Is it possible in them?",
+            "Relapse occurred in none of your 200 records with sex male. Is it possible in them?",
             "yes",
             "no",
         ),
@@ -153,8 +153,8 @@ def test_people_in_whom_the_plan_calls_the_outcome_impossible_are_excluded_and_c
         ("analysed", "360"),
     )
     assert "20 in 100 with transplant, 20 in 100 without transplant" in answer.sentence
-    assert answer.cautions[1:] == ("People with sex male are excluded, because relapse is impossible in them.",)
-    assert "people with sex male are excluded, because relapse is impossible in them" in plan_clauses(task)
+    assert answer.cautions[1:] == ("Records with sex male are excluded, because relapse is impossible in them.",)
+    assert "records with sex male are excluded, because relapse is impossible in them" in plan_clauses(task)
 
 
 def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():
@@ -186,5 +186,5 @@ def test_absent_outcome_is_asked_about_only_if_chance_does_not_explain_it():
 
     (question,) = cox(table, design=True, counts=(0, 1280, 120)).table_questions(table)
 
-    assert question.text == "Relapse occurred in none of your 400 people, but in 12 in 100 elsewhere. Was it recorded?"
+    assert question.text == "Relapse occurred in none of your 400 records, but in 12 in 100 elsewhere. Was it recorded?"
     assert not list(cox(table, design=True, counts=(0, 1388, 12)).table_questions(table))  # 0.988^400 is 0.008

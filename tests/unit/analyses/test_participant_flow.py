@@ -8,7 +8,7 @@ import pytest
 from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.jobs.model_kind import requested_study
-from fabric_fl.analyses.registry import new_study
+from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.cli.results import as_json
 from fabric_fl.data.participant_flow import MISSING, NOT_RECORDED, PROTECTED, Exclusion, Flow, OwnFlow
@@ -118,3 +118,17 @@ def test_the_paper_prints_the_plain_flow_of_another_package():
 
     assert [table.rows for table in tables.people_tables(report)] == [[("all", "1,200"), ("analysed", "900")]]
     assert "flow" not in as_json(report)
+
+
+@pytest.mark.parametrize(
+    ("group", "noun"), [("", "records"), ("customer_id", "people"), ("engine_id", "machines"), ("week", "groups")]
+)
+def test_a_regression_says_what_it_counts_and_which_rows_must_be_independent(group, noun):
+    frames = [people(60, seed).assign(**{group or "row": range(60)}) for seed in range(3)]
+    tables = tables_of(frames, schema(SCHEMA + (group and f"group: {{name: {group}}}")))
+    study = requested_study("logistic", {}, told_in_threes(tables), 3)
+    report = study.report(run(study, tables)[0])
+
+    assert report.title.endswith(f"excluded ten or more {noun}.")
+    limits = " ".join(analysis_of("logistic", study.fields, study.terms).limits(report))
+    assert f"assume independent rows{group and f', except for those with the same “{group}”'}." in limits

@@ -73,7 +73,7 @@ def test_small_group_is_merged_into_the_largest_one():
 def test_one_overall_curve_is_reported_if_only_one_group_is_large_enough():
     report = curves(patients((3, 2, 1)), "shock")
     assert [line[0] for line in report.lines] == ["all"]
-    assert report.notes[-1] == "There is one curve: of the groups of shock only one has 20 people or more."
+    assert report.notes[-1] == "There is one curve: of the groups of shock only one has 20 records or more."
 
 
 def test_only_curves_by_group_need_a_round_of_counts():

@@ -25,7 +25,7 @@ def sites_of(people, sites):
     return [people[sites == site] for site in range(max(sites) + 1)]
 
 
-NOBODY = "No organisation excluded ten or more people."
+NOBODY = "No organisation excluded ten or more records."
 
 
 def study_of(kind, frames, text, **options):
@@ -359,7 +359,7 @@ def test_excluded_people_are_reported_with_the_missing_column():
     study, model, _ = fitted("logistic", frames, WARDS, columns=["age", "shock"])
     report = study.report(model)
     assert report.title.startswith("died: 390 of about 480 records of 3 organisations, ")
-    assert report.title.endswith("yes. About 90 people were excluded because age was missing.")
+    assert report.title.endswith("yes. About 90 records were excluded because age was missing.")
 
 
 def test_separation_is_handled_by_a_log_f_prior():
@@ -583,7 +583,7 @@ def test_organisation_with_fewer_than_ten_complete_records_is_excluded_and_repor
     study, model, _ = fitted("logistic", [*frames[:2], few], WARDS, columns=["age", "ward"])
     report = study.report(model)
     assert report.facts["records"] == 320
-    assert re.search(r"About 1(59|62) people were excluded because their organisation had too few", report.title)
+    assert re.search(r"About 1(59|62) records were excluded because their organisation had too few", report.title)
     pooled = pd.concat(frames[:2]).replace({"ward": {"isle": "west"}})
     marks = [pooled.ward == ward for ward in ("south", "west")]
     design = np.column_stack([pooled.age, *marks, np.repeat(np.eye(2), 160, axis=0)]).astype(float)

@@ -87,7 +87,7 @@ def test_trial_with_many_exclusions_does_not_use_causal_wording():
     answer = said(**TRIAL, flow=Flow(876, 876, 3, (Exclusion(MISSING, 124, "age"),), 31))
 
     assert answer.sentence.startswith("The risk of death was lower with therapy: 9 in 100, compared with 17 in 100")
-    assert "more than 5 in 100 people were excluded" in answer.cautions[0]
+    assert "more than 5 in 100 records were excluded" in answer.cautions[0]
     assert answer.cautions[1].startswith("About 124 of 1,000 people were excluded; death occurred in about 31 of them.")
 
 
@@ -123,7 +123,7 @@ def test_an_observation_describes_a_difference_and_lists_only_columns_with_a_coe
             0.02,
             pair(0.43, 0.50, -0.15, 0.01, YEARS),
             "Death tended to occur later with therapy (p = 0.020). Risk within three years: 43 in 100 with therapy, 50 "
-            "in 100 without therapy. Per 100 people with therapy, the data at this one time point are compatible with "
+            "in 100 without therapy. Per 100 records with therapy, the data at this one time point are compatible with "
             "anything from 15 fewer to 1 more.",
         ),
         (
@@ -132,7 +132,7 @@ def test_an_observation_describes_a_difference_and_lists_only_columns_with_a_coe
             0.0496,
             pair(0.43, 0.52, -0.181, 0.001),
             "The evidence for a difference in the risk of death is borderline (p = 0.0496): 43 in 100 with therapy, 52 "
-            "in 100 without therapy. Per 100 people with therapy, the data are compatible with anything from 18 fewer "
+            "in 100 without therapy. Per 100 records with therapy, the data are compatible with anything from 18 fewer "
             "to no difference.",
         ),
         (
@@ -141,7 +141,7 @@ def test_an_observation_describes_a_difference_and_lists_only_columns_with_a_coe
             0.4,
             pair(0.43, 0.45, -0.08, 0.04),
             "The data do not show a difference in the risk of death: 43 in 100 with therapy, 45 in 100 without "
-            "therapy. Per 100 people with therapy, the data are compatible with anything from 8 fewer to 4 more.",
+            "therapy. Per 100 records with therapy, the data are compatible with anything from 8 fewer to 4 more.",
         ),
         (
             "logistic",
@@ -272,10 +272,10 @@ def test_prediction_is_described_only_with_a_significant_model_and_enough_outcom
     columns = column("stage"), column("age")
 
     assert said(*columns, **asked, joint_p=1e-4).lead == (
-        "Overall, the risk of death was 14 in 100. For eight in ten people, the model predicts a risk of 6 to 41 in "
+        "Overall, the risk of death was 14 in 100. For eight in ten records, the model predicts a risk of 6 to 41 in "
         "100, depending on stage and age. In 73 of 100 pairs from one organisation, one person with death and one "
         "without, the model gives the one with death the higher risk; by chance, it would be 50. The model was fitted "
-        "to these same people, so it is likely to do worse for others."
+        "to these same records, so it is likely to do worse for others."
     )
     for weak in ({"joint_p": 0.3}, {"joint_p": 1e-4, "outcomes": 19}):
         assert said(*columns, **asked, **weak).people.startswith("The data do not support a more specific prediction")
@@ -284,10 +284,12 @@ def test_prediction_is_described_only_with_a_significant_model_and_enough_outcom
 def test_no_estimate_is_given_for_few_outcomes_equal_outcomes_or_equal_columns():
     never = ColumnFindings("therapy", (Effect("therapy", "yes", "no", same_outcome=(0, 60)),))
 
-    assert said(records=4000, outcomes=9).lead == "Death occurred in fewer than 20 of 4,000 people: too few to compare."
-    assert said(outcomes=995).sentence.startswith("In fewer than 20 of 1,000 people, death did not occur")
+    assert (
+        said(records=4000, outcomes=9).lead == "Death occurred in fewer than 20 of 4,000 records: too few to compare."
+    )
+    assert said(outcomes=995).sentence.startswith("In fewer than 20 of 1,000 records, death did not occur")
     assert said(never, records=132, outcomes=12).sentence == (
-        "Death occurred in none of about 60 people with therapy, and in about 12 of 72 without therapy."
+        "Death occurred in none of about 60 records with therapy, and in about 12 of 72 without therapy."
     )
     assert said(column("age", vif=100), column("days", vif=100), most_alike=("age", "days")).lead == (
         "Age and days contain almost the same information. Which one should stay?"
@@ -299,7 +301,7 @@ def test_no_estimate_is_given_for_few_outcomes_equal_outcomes_or_equal_columns()
     [
         ({"columns": [column(organisations_p=0.01)]}, "The organisations' results differ (p = 0.010). This is their"),
         ({"columns": [column("age", organisations_p=0.01)]}, "The organisations' results differ, or the association"),
-        ({"outcomes": 50, "coefficients": 6}, "There are few people for 1 column, so any difference may be exagger"),
+        ({"outcomes": 50, "coefficients": 6}, "There are few records for 1 column, so any difference may be exagger"),
         ({"context": Context(earlier=3)}, "This is question 4 about death. Even if nothing differed, so many quest"),
         (
             {"options": {"level": "common"}},

@@ -80,8 +80,8 @@ def test_a_note_counts_the_people_who_lack_each_value():
 
     notes = described(frames)[0].notes
 
-    assert "People with a missing value: age 7, stage 2." in notes
-    assert "Missing values of rare are not counted, because a cell has too few people." in notes
+    assert "Records with a missing value: age 7, stage 2." in notes
+    assert "Missing values of rare are not counted, because a cell has too few records." in notes
 
 
 def test_no_cell_of_fewer_than_twenty_people_is_shown_or_can_be_derived():

@@ -128,7 +128,7 @@ def test_people_in_whom_the_analyst_calls_the_outcome_impossible_are_excluded_by
     asked = answered(path, QuestionForm(trial="no"))
     (need,) = asked.open
 
-    assert need.text == "Relapse occurred in none of your 40 people with sex male. Is it possible in them?"
+    assert need.text == "Relapse occurred in none of your 40 records with sex male. Is it possible in them?"
     assert answered(path, QuestionForm(trial="no"), **{need.field: "no"}).plan.impossible == {"Sex": ("male",)}
     assert answered(path, QuestionForm(trial="no"), **{need.field: "yes"}).plan.impossible == {}
 

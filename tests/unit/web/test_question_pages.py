@@ -107,7 +107,7 @@ def test_the_pictures_have_the_numbers_of_the_sentence(scene):
         assert f"{group['risk']} {group['name'].lower()}" in often["headline"]["sentence"]
     made, model = computed("yes-or-no", ANSWERED["yes-or-no"])
     assert made.report(model).flow.analysed == 1200 - 36
-    assert "excluded because age was missing 1,164 people analysed" in text(pages.get("/tasks/yes-or-no"))
+    assert "excluded because age was missing 1,164 records analysed" in text(pages.get("/tasks/yes-or-no"))
 
 
 def test_a_replaced_result_leads_to_its_correction_and_only_its_creator_can_replace_it(scene):

@@ -4,6 +4,8 @@ The validation flags that a peer recorded are not trusted. For all transactions 
 (see scope.py), they are recomputed from block 0 on, and with them those records. Colluding endorsers could sign
 anything, so every valid call of the contract is also re-executed: its writes must match, and its read set must hold
 every key that the contract reads. No other chaincode may write to the contract's namespace.
+
+Certificates' dates decide nothing: the sender chooses a transaction's time, and Fabric's validation ignores it.
 """
 
 from __future__ import annotations
@@ -38,7 +40,6 @@ from hlf.protoutil import (
     SIGNATURES,
     TRANSACTIONS_FILTER,
     MalformedMessage,
-    UnpackedEnvelope,
     block_header_bytes,
     block_metadata,
     unmarshal,
@@ -93,6 +94,8 @@ class Chain:
         ledger: The ledger rebuilt from the blocks, without other applications' state.
         tip: Hash of the latest block, which can be compared with a peer's.
         tip_time: The newest time that a client stated in the latest block; None if there is none.
+        misdated_blocks: Number of blocks with a stated time outside the validity period of a signer's certificate.
+        first_misdated_block: The first of them; 0 if there is none.
     """
 
     config: ChannelConfig
@@ -101,13 +104,14 @@ class Chain:
         self.transactions = 0
         self.changes = FirstFindings()
         self.tip_time: datetime.datetime | None = None
+        self.misdated_blocks = 0
+        self.first_misdated_block = 0
         self.ledger = KVLedger.open(None, channel, on_disk=True)
         self.roots: dict[str, dict[x509.Certificate, int]] = {}
         self._scope = Scope(chaincode, self.ledger)
         self.unjudged = self._scope.unjudged
         self._channel = channel
         self._chaincode = chaincode
-        self._last_config = 0
         self._level = 0  # of the contract's rules. It never falls, so endorsers cannot return to older rules.
 
     def close(self) -> None:
@@ -143,7 +147,6 @@ class Chain:
         self.config = ChannelConfig.from_block(block)
         self._signatures = SignatureCache(self.config.msps)
         self._scope.configure(self.config, self._signatures)
-        self._last_config = block.header.number
         for msp_id, msp in self.config.msps.msps.items():
             for root in msp.root_certs:
                 self.roots.setdefault(msp_id, {}).setdefault(root, block.header.number)
@@ -162,8 +165,11 @@ class Chain:
         flags = block.metadata.metadata[TRANSACTIONS_FILTER]
         judgements = [Judgement(VALID)] if is_config else list(self._scope.judge(envelopes, flags))
         endorsed = {at: envelopes[at] for at, each in enumerate(judgements) if each.is_judged and each.code == VALID}
-        # Other applications' clients may have any clock, so their times do not date the orderer's certificate.
-        yield from self._check_metadata(block, _newest_time(endorsed.values()), where, is_config=is_config)
+        orderers = self._signatures.valid_identities(list(self._orderer_signatures(block)))
+        yield from self._check_metadata(block, orderers, where)
+        if not is_config and any(self._is_misdated(envelope, orderers) for envelope in endorsed.values()):
+            self.misdated_blocks += 1
+            self.first_misdated_block = self.first_misdated_block or block.header.number
         if is_config:
             check_update(self.config, block, self._signatures)
         deviations = [] if is_config else list(self._check_transactions(endorsed, where))
@@ -209,19 +215,11 @@ class Chain:
 
     # ---------------------------------------------------------------- the orderer's part
 
-    def _check_metadata(
-        self, block: common_pb2.Block, moment: datetime.datetime | None, where: str, *, is_config: bool
-    ) -> Iterator[Finding]:
-        """Yield findings if a block's orderer signatures or its other metadata are wrong."""
-        signed = block_metadata(block, SIGNATURES)
-        signatures = list(self._orderer_signatures(signed, block_header_bytes(block.header)))
-        signers = self._signatures.valid_identities(signatures)
-        if not self.config.evaluate(_BLOCK_POLICY, signers) or len(signers) != len(signatures):
+    def _check_metadata(self, block: common_pb2.Block, signers: Sequence[Identity], where: str) -> Iterator[Finding]:
+        """Yield findings if too few orderers have signed a block, or its metadata were changed afterwards."""
+        if not self.config.evaluate(_BLOCK_POLICY, signers):
             yield Finding("orderer", None, "it has no valid signature of one of the channel's orderers", where)
-        value = unmarshal(common_pb2.OrdererBlockMetadata, signed.value)
-        newest = block.header.number if is_config else self._last_config
-        if value.last_config.index != newest:
-            yield Finding("orderer", None, f"names block {value.last_config.index} as the configuration", where)
+        value = unmarshal(common_pb2.OrdererBlockMetadata, block_metadata(block, SIGNATURES).value)
         # These legacy metadata slots are unsigned, so compare them with the signed values.
         for slot, expected in (
             (LAST_CONFIG, value.last_config.SerializeToString()),
@@ -229,13 +227,11 @@ class Chain:
         ):
             if block.metadata.metadata[slot] and block_metadata(block, slot).value != expected:
                 yield Finding("orderer", None, f"metadata {slot} differs from what the orderer has signed", where)
-        for signer in signers:
-            # A SmartBFT orderer can renew its certificate with the same key, while the channel keeps the old one.
-            if signer.serialize() not in self.config.consenters.values():
-                yield from _check_certificate_period(signer, moment, "the orderer", where)
 
-    def _orderer_signatures(self, metadata: common_pb2.Metadata, header: bytes) -> Iterator[SignedData]:
+    def _orderer_signatures(self, block: common_pb2.Block) -> Iterator[SignedData]:
         """Yield the orderers' signatures. Raft's carry a certificate, SmartBFT's a consenter ID from the config."""
+        metadata = block_metadata(block, SIGNATURES)
+        header = block_header_bytes(block.header)
         for signature in metadata.signatures:
             if signature.signature_header:
                 creator = unmarshal(common_pb2.SignatureHeader, signature.signature_header).creator
@@ -249,13 +245,11 @@ class Chain:
     # ---------------------------------------------------------------- transactions
 
     def _check_transactions(self, envelopes: Mapping[int, bytes], where: str) -> Iterator[tuple[int, Finding]]:
-        """Check the certificates of a block's valid transactions, and re-execute them; yield (index, finding) pairs."""
+        """Re-execute a block's valid transactions; yield (index, finding) pairs."""
         for index, data in envelopes.items():
             with self.ledger.snapshot() as snapshot:
                 place = f"{where}, transaction {index}"
                 envelope = unpack_envelope(data)
-                for finding in self._check_certificates(envelope, _envelope_timestamp(data), place):
-                    yield index, finding
                 call = unpack_transaction(envelope.payload.data)
                 invoked, args = call.chaincode_action.chaincode_id.name, call.spec.input.args
                 rwset = TxRWSet.parse(call.chaincode_action.results)
@@ -273,19 +267,20 @@ class Chain:
             )
         self._level = max(self._level, level)
 
-    def _check_certificates(
-        self, envelope: UnpackedEnvelope, moment: datetime.datetime | None, place: str
-    ) -> Iterator[Finding]:
-        """Check that every signer's certificate was valid at the transaction's own timestamp.
-
-        Endorsers whose identity is not valid are skipped, as peers skip them: the remaining endorsers have already
-        satisfied the endorsement policy.
-        """
-        creator = self._signatures.deserialize(envelope.signature_header.creator)
-        yield from _check_certificate_period(creator, moment, "the creator", place)
+    def _is_misdated(self, data: bytes, orderers: Sequence[Identity]) -> bool:
+        """Return whether a valid transaction states a time at which the certificate of a signer was not valid."""
+        envelope = unpack_envelope(data)
         action = unpack_transaction(envelope.payload.data).action_payload.action
-        for endorser in self._signatures.valid_identities(signed_endorsements(action)):
-            yield from _check_certificate_period(endorser, moment, "the endorser", place)
+        signers = (
+            self._signatures.deserialize(envelope.signature_header.creator),
+            *self._signatures.valid_identities(signed_endorsements(action)),
+            # A SmartBFT orderer can renew its certificate with the same key, while the channel keeps the old one.
+            *(each for each in orderers if each.serialize() not in self.config.consenters.values()),
+        )
+        moment = _envelope_timestamp(data)
+        return moment is None or not all(
+            each.certificate.not_valid_before_utc <= moment <= each.certificate.not_valid_after_utc for each in signers
+        )
 
 
 def _parse_block(data: bytes) -> common_pb2.Block:
@@ -312,20 +307,11 @@ def _newest_time(envelopes: Iterable[bytes]) -> datetime.datetime | None:
     return max(filter(None, map(_envelope_timestamp, envelopes)), default=None)
 
 
-def _check_certificate_period(
-    identity: Identity, moment: datetime.datetime | None, who: str, where: str
-) -> Iterator[Finding]:
-    certificate = identity.certificate
-    if moment and not certificate.not_valid_before_utc <= moment <= certificate.not_valid_after_utc:
-        message = f"{who}'s certificate was not valid on {moment:%Y-%m-%d %H:%M}"
-        yield Finding("certificate", identity.msp_id, message, where)
-
-
 def _envelope_timestamp(envelope: bytes) -> datetime.datetime | None:
     try:
         timestamp = unpack_envelope(envelope).channel_header.timestamp
         return datetime.datetime.fromtimestamp(timestamp.seconds, datetime.UTC)
-    except (MalformedMessage, ValueError, OverflowError):
+    except (MalformedMessage, ValueError, OverflowError, OSError):
         return None
 
 

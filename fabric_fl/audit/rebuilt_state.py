@@ -61,7 +61,8 @@ class SnapshotState:
             yield Modification(
                 modification.tx_id,
                 None if modification.is_delete else modification.value,
-                modification.timestamp.ToMilliseconds(),
+                # `ToMilliseconds` would reject a time that peers accept.
+                modification.timestamp.seconds * 1000 + modification.timestamp.nanos // 1_000_000,
             )
 
 

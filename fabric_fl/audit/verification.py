@@ -15,6 +15,7 @@ from typing import Any
 
 from cryptography import x509
 
+from fabric_fl._text import count_of
 from fabric_fl.audit.archive import MANIFEST, Archive, incompleteness, read
 from fabric_fl.audit.chain import Chain, ChainBroken, NewerRulesError, TemporarySpaceError
 from fabric_fl.audit.changes import changed_blob
@@ -56,6 +57,7 @@ class Verification:
         has_ended: Whether the task had ended, and all its rounds were settled, by the last block. If not, it was still
             running, or the exporter has left out its end.
         warnings: Sentences that say that the result was withdrawn or replaced, or its data revoked, by the last block.
+        dates_note: A note on stated times outside a certificate's validity period, or "". It is no finding.
     """
 
     about: Mapping[str, Any]
@@ -71,6 +73,7 @@ class Verification:
     tip_time: datetime.datetime | None = None
     has_ended: bool = False
     warnings: tuple[str, ...] = ()
+    dates_note: str = ""
 
     @property
     def holds(self) -> bool:
@@ -181,6 +184,18 @@ def _verify_blocks_and_rounds(
         tip_time=chain.tip_time,
         has_ended=done.has_ended,
         warnings=done.warnings,
+        dates_note=_dates_note(chain),
+    )
+
+
+def _dates_note(chain: Chain) -> str:
+    if not chain.misdated_blocks:
+        return ""
+    later = f" and {count_of(chain.misdated_blocks - 1, 'later block')}" if chain.misdated_blocks > 1 else ""
+    return (
+        f"In block {chain.first_misdated_block}{later}, a transaction's time is outside the validity period of a "
+        "signer's certificate, as after a wrong clock or a late renewal. Senders choose these times, so they do not "
+        "affect the verdict."
     )
 
 

@@ -27,7 +27,7 @@ def verified_rows(verification: Verification, *, compare: bool) -> Iterator[Row]
     rows: list[Row] = [
         *_detail_rows(verification),
         *(("warning", "", "", warning) for warning in verdict.warnings),
-        *(("note", "", "", note) for note in verdict.notes),
+        *(("note", "", "", note) for note in (verification.dates_note, *verdict.notes) if note),
         (_label(verdict), *counts, " ".join((verdict.sentence, *_limits(verification, compare=compare)))),
     ]
     for row in rows:
@@ -52,6 +52,7 @@ def verified_value(verification: Verification) -> dict[str, Any]:
         "transactions": verification.transactions,
         "tip": verification.tip,
         "tip_time": verification.tip_time and verification.tip_time.isoformat(),
+        "dates_note": verification.dates_note,
         "ended": verification.has_ended,
         "roots": {msp_id: list(digests) for msp_id, digests in verification.roots.items()},
         "findings": [dataclasses.asdict(finding) for finding in verification.findings],

@@ -14,11 +14,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding
-from devnet_ledgers import CHANNEL, organizations
+from devnet_ledgers import CHAINCODE, CHANNEL, organizations
 from exported_blocks import block_file
 from fabric_protos.common import common_pb2, configtx_pb2, configuration_pb2, policies_pb2
 from fabric_protos.msp import msp_config_pb2, msp_principal_pb2
 from fabric_protos.peer import policy_pb2
+from google.protobuf.timestamp_pb2 import Timestamp
 from hypothesis import given
 from hypothesis import strategies as st
 from signed_chains import CONTRACT, SignedChain, calling, judged, writing
@@ -27,6 +28,7 @@ from soaking import fuzz
 from fabric_fl.audit import Finding, Verification, archive, verify
 from fabric_fl.audit.chain import ChainBroken
 from fabric_fl.audit.export import SCHEMA
+from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.audit.roots import root_certificates
 from fabric_fl.network.fabric import configupdate
 from hlf import policydsl
@@ -304,10 +306,46 @@ def test_each_transaction_is_validated_against_the_chaincode_definition_of_its_t
     assert places(chain) == []
 
 
-def test_expired_certificate_is_a_finding_although_peers_accept_its_transaction(chain: SignedChain) -> None:
+def misdated(chain: SignedChain) -> tuple[int, int]:
+    """Return how many blocks of a chain without findings get the note on dates, and the first of them."""
+    judge, findings = judged(chain.blocks)
+    judge.close()
+    assert findings == []
+    return judge.misdated_blocks, judge.first_misdated_block
+
+
+def test_an_expired_certificate_is_only_noted_until_it_is_revoked(chain: SignedChain) -> None:
     ended = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
-    assert chain.add(calling("late", member(ORG1.ca, ended=ended), PEERS)) == ["VALID"]
-    assert places(chain) == [("certificate", "Org1MSP", "block 2, transaction 0")]
+    client = member(ORG1.ca, ended=ended)
+    chain.add(calling("timely", ORG1.client, PEERS))
+    assert misdated(chain) == (0, 0)
+    assert chain.add(calling("late", client, PEERS)) == ["VALID"]
+    assert chain.add(calling("later", ORG1.client, (member(ORG1.ca, "peer", ended=ended), ORG2.node))) == ["VALID"]
+    assert misdated(chain) == (2, 3)
+
+    chain.configure(configupdate.revoke("Org1MSP", revoked(client)))
+    chain.add(calling("revoked", client, PEERS), flags=[0])
+    assert places(chain)[0] == ("flags", "Org1MSP", "block 6, transaction 0")
+
+
+@pytest.mark.parametrize("seconds", [0, 2**33, 2**40, 2**62, -(2**62)])
+def test_no_time_that_a_sender_states_is_a_finding(chain: SignedChain, monkeypatch, seconds: int) -> None:
+    with monkeypatch.context() as clock:
+        clock.setattr(Timestamp, "FromMicroseconds", lambda stated, _: setattr(stated, "seconds", seconds))
+        transactions = calling("any time", ORG1.client, PEERS), writing("key", ORG1.client, PEERS)
+    assert chain.add(*transactions) == ["VALID", "VALID"]
+    assert misdated(chain) == (1, 2)
+    with chain.ledger.snapshot() as snapshot:
+        assert [each.timestamp_ms for each in SnapshotState(snapshot, CHAINCODE).history("key")] == [seconds * 1000]
+
+
+def test_the_orderers_pointer_to_the_configuration_is_not_used(chain: SignedChain) -> None:
+    chain.add(calling("one", ORG1.client, PEERS))
+    block = common_pb2.Block.FromString(chain.blocks[-1])
+    sign_block(block, ORDERER.node, last_config=1)
+    chain.blocks[-1] = block.SerializeToString()
+
+    assert places(chain) == []
 
 
 def smart_bft(consenters: dict[int, SigningIdentity], needed: int) -> configupdate.Change:
@@ -339,7 +377,7 @@ def test_the_channels_copy_of_a_consenters_certificate_may_expire(chain: SignedC
     chain.consenters = consenters
     chain.add(calling("late", ORG1.client, PEERS))
 
-    assert places(chain) == []
+    assert misdated(chain) == (0, 0)
 
 
 @pytest.mark.parametrize(("transaction", "count"), [(calling, 1), (writing, 0)])
@@ -350,7 +388,7 @@ def test_only_judged_transactions_date_a_raft_orderers_certificate(chain: Signed
     sign_block(block, member(ORDERER.ca, "orderer", ended=ended, msp_id="OrdererMSP"), last_config=0)
     chain.blocks[-1] = block.SerializeToString()
 
-    assert places(chain) == [("certificate", "OrdererMSP", "block 2")] * count
+    assert misdated(chain)[0] == count
 
 
 def orderers(*numbers: int) -> dict[int, SigningIdentity]:
@@ -364,6 +402,8 @@ def test_blocks_of_smart_bft_orderers_need_as_many_of_them_as_the_channel_says(c
     assert chain.add(calling("one", ORG1.client, PEERS)) == ["VALID"]
     chain.consenters |= orderers(9)  # what somebody else signed says nothing
     assert chain.add(calling("two", ORG1.client, PEERS)) == ["VALID"]
+    chain.consenters |= orderers(3)  # Peers also ignore an invalid signature beside enough valid ones.
+    chain.add(calling("surplus", ORG1.client, PEERS))
     assert places(chain) == []
 
     at = chain.height

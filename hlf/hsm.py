@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import os
 import threading
 import time
 from collections.abc import Iterator, Mapping
@@ -29,6 +30,8 @@ from hlf.osutil.portability import lock, unlock
 LIBRARY = "CORE_PEER_BCCSP_PKCS11_LIBRARY"
 _LABEL = "CORE_PEER_BCCSP_PKCS11_LABEL"
 _PIN = "CORE_PEER_BCCSP_PKCS11_PIN"
+_KEY_IDS = "CORE_PEER_BCCSP_PKCS11_KEYIDS"
+_ALT_ID = "CORE_PEER_BCCSP_PKCS11_ALTID"
 _REJECTION_FILE = "pin-rejected"
 _LOCK_FILE = "login.lock"
 _PATIENCE_S = 60.0  # for a token that has answered before
@@ -54,13 +57,16 @@ class _Token:
 
 
 _lock = threading.Lock()  # python-pkcs11 initialises a library for one thread at a time.
-_handles: dict[tuple[_Token, bytes], Any] = {}  # By token and key ID. Each keeps its session open.
+_handles: dict[tuple[_Token, bytes], Any] = {}  # By token and public key's hash. Each keeps its session open.
 _rejected: set[_Token] = set()
 _found: set[tuple[_Token, bytes]] = set()  # Keys that have signed before, and so are worth waiting for.
 
 
 class TokenKey(ec.EllipticCurvePrivateKey):
-    """A private key in a token, whose ID is the SHA-256 of its public point, as Fabric's tools store it. It only signs.
+    """A private key in a token. It only signs.
+
+    Its ID is the SHA-256 of its public point, as Fabric's tools store it, or else the one that `KeyIDs` or `AltID`
+    names. The hash comes first, because a shell may have `AltID` for an administrator's key.
 
     Args:
         public: The public key.
@@ -80,6 +86,7 @@ class TokenKey(ec.EllipticCurvePrivateKey):
             raise HSMError("a key in an HSM needs the package python-pkcs11", remedy=remedy)
         self._public = public
         self._id = hashlib.sha256(public.public_bytes(Encoding.X962, PublicFormat.UncompressedPoint)).digest()
+        self._other_id = _configured_id(self._id, environ)
         self._token = _Token(environ[LIBRARY], environ[_LABEL], environ[_PIN])
         self._rejection = folder / _REJECTION_FILE
         self._sign_digest(hashlib.sha256().digest(), _PATIENCE_S if (self._token, self._id) in _found else 0.0)
@@ -143,17 +150,38 @@ class TokenKey(ec.EllipticCurvePrivateKey):
             pause = _PAUSE_S
 
     def _find_key(self) -> Any:
+        """Return the first key with one of the IDs that signs for the certificate. Several keys can share an ID."""
         import pkcs11
 
+        with _one_process_at_a_time(self._rejection.with_name(_LOCK_FILE)):
+            session = self._log_in()
+        has_other_key = False
+        for key_id in filter(None, (self._id, os.fsencode(self._other_id))):
+            wanted = {pkcs11.Attribute.CLASS: pkcs11.ObjectClass.PRIVATE_KEY, pkcs11.Attribute.ID: key_id}
+            for key in list(session.get_objects(wanted)):  # The search must end before the session signs.
+                if self._is_own(key):
+                    return key
+                has_other_key = True
+        _disconnect(self._token.library)
+        ids = self._id.hex() + (f" or {self._other_id!r}" if self._other_id else "")
+        held = "only a key that does not sign for the certificate," if has_other_key else "no private key"
+        raise HSMError(
+            f"the token {self._token.label!r} holds {held} with the ID {ids}",
+            remedy=f"Set {_ALT_ID} to the ID (CKA_ID) of the certificate's key, check {_KEY_IDS} if it is set, or name "
+            "another token.",
+        )
+
+    def _is_own(self, key: Any) -> bool:
+        """Return whether a key of the token makes signatures that the public key verifies."""
+        import pkcs11
+
+        if key.key_type != pkcs11.KeyType.EC or not isinstance(key, pkcs11.SignMixin):
+            return False
+        signature = bytes(key.sign(hashlib.sha256().digest(), mechanism=pkcs11.Mechanism.ECDSA))
         try:
-            with _one_process_at_a_time(self._rejection.with_name(_LOCK_FILE)):
-                return self._log_in().get_key(pkcs11.ObjectClass.PRIVATE_KEY, id=self._id)
-        except pkcs11.NoSuchKey:
-            _disconnect(self._token.library)
-            raise HSMError(
-                f"the token {self._token.label!r} holds no private key with the ID {self._id.hex()}",
-                remedy="Give the certificate's key this ID (CKA_ID), as Fabric's tools do, or name another token.",
-            ) from None
+            return signing.verify(self._public, b"", signing.to_fabric(signature, self.curve))
+        except ValueError:  # The key is on another curve.
+            return False
 
     def _log_in(self) -> Any:
         """Open a session, unless the token has rejected a PIN before."""
@@ -163,7 +191,10 @@ class TokenKey(ec.EllipticCurvePrivateKey):
         remedy = f"Correct {_PIN}, delete {self._rejection} if it exists, and start again."
         if self._token in _rejected or self._rejection.exists():
             raise HSMError(f"the token {label!r} has rejected a PIN, and another try could lock it", remedy=remedy)
-        token = pkcs11.lib(self._token.library).get_token(token_label=label)
+        # Like Fabric, take the first of several tokens with this label.
+        token = next(pkcs11.lib(self._token.library).get_tokens(token_label=label), None)
+        if token is None:
+            raise pkcs11.NoSuchToken("No token matching this label")
         try:
             return token.open(user_pin=self._token.pin)
         except pkcs11.UserAlreadyLoggedIn:  # All sessions of a process share one login.
@@ -176,6 +207,13 @@ class TokenKey(ec.EllipticCurvePrivateKey):
             with suppress(OSError):  # The folder may be read-only.
                 self._rejection.touch()
             raise HSMError(f"the token {label!r} rejects the PIN", remedy=remedy) from None
+
+
+def _configured_id(key_hash: bytes, environ: Mapping[str, str]) -> str:
+    """Return the ID that `peer`'s variables give to the key with this hash; "" if they give none."""
+    pairs = (pair.split() for pair in environ.get(_KEY_IDS, "").split(","))
+    named = {pair[0].lower(): pair[1] for pair in pairs if len(pair) == 2}
+    return named.get(key_hash.hex(), environ.get(_ALT_ID, ""))
 
 
 @contextmanager

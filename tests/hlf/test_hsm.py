@@ -143,6 +143,64 @@ def test_a_key_file_comes_first_and_a_key_that_the_token_lacks_is_named(folder):
     assert "holds no private key with the ID" in failure(folder)
 
 
+def key_outside_the_token(folder):
+    """Give the profile a new certificate, and return its key, which is stored nowhere, and that key's hash."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    write_identity(folder, key).unlink()
+    point = key.public_key().public_bytes(serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint)
+    return key, hashlib.sha256(point).digest()
+
+
+def import_key(folder, key, key_id):
+    (folder / "key.pem").write_bytes(private_key_pem(key))
+    options = "--token", LABEL, "--label", "fl", "--id", key_id.hex(), "--force"
+    softhsm(folder / "softhsm2.conf", "--import", folder / "key.pem", *options)
+
+
+@pytest.mark.parametrize(
+    ("own_ids", "alt_id", "key_ids"),
+    [
+        ([b"client"], "client", ""),
+        ([b"client"], "client", "00ff admin"),
+        ([b"client"], "admin", "00ff admin, odd, {hash} client"),
+        ([b"admin"], "admin", ""),  # Fabric gives AltID to every key that it creates.
+        ([None], "admin", "{hash} admin"),
+        ([None, None], "", ""),
+    ],
+    ids=["AltID", "not in KeyIDs", "KeyIDs before AltID", "a shared ID", "the hash first", "two copies"],
+)
+def test_a_key_is_found_by_its_hash_or_by_the_variables_of_peer(folder, monkeypatch, own_ids, alt_id, key_ids):
+    key, key_hash = key_outside_the_token(folder)
+    import_key(folder, ec.generate_private_key(ec.SECP256R1()), b"admin")
+    for key_id in own_ids:
+        import_key(folder, key, key_id or key_hash)
+    monkeypatch.setenv(PREFIX + "ALTID", alt_id)
+    monkeypatch.setenv(PREFIX + "KEYIDS", key_ids.format(hash=key_hash.hex()))
+
+    assert can_sign(load(folder))
+
+
+@pytest.mark.parametrize("curve", [ec.SECP256R1, ec.SECP384R1])
+@pytest.mark.parametrize("alt_id", ["", "admin"])
+def test_a_wrong_key_is_rejected_when_it_is_loaded(folder, monkeypatch, alt_id, curve):
+    _, key_hash = key_outside_the_token(folder)
+    import_key(folder, ec.generate_private_key(curve()), alt_id.encode() or key_hash)
+    monkeypatch.setenv(PREFIX + "ALTID", alt_id)
+
+    assert "does not sign for the certificate" in failure(folder)
+
+
+def test_two_tokens_may_have_one_label(folder):
+    key, key_hash = key_outside_the_token(folder)
+    (second := folder / "second").mkdir()
+    new_token(second)
+    for each in (folder, second):
+        import_key(each, key, key_hash)
+    shutil.copytree(second / "tokens", folder / "tokens", dirs_exist_ok=True)
+
+    assert can_sign(load(folder))
+
+
 def test_a_lost_connection_is_reopened(folder, monkeypatch, caplog):
     signer, pauses = load(folder), []
     (token,) = (folder / "tokens").iterdir()

@@ -48,6 +48,8 @@ class Driver:
         kind = getattr(module, self.filesystem)
         # Skip the instance cache, so that a new file system rereads the credentials.
         arguments = {**self.options, "skip_instance_cache": True, **kind._get_kwargs_from_urls(url), **options}
+        if "config_kwargs" in self.options:  # A further setting must not remove the timeouts.
+            arguments["config_kwargs"] = self.options["config_kwargs"] | (arguments["config_kwargs"] or {})
         filesystem = kind(**arguments)
         if hasattr(filesystem, "connect"):  # otherwise s3fs loads its 300 kB of rules within the first blob's timeout
             filesystem.connect()

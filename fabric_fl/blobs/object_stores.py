@@ -53,6 +53,13 @@ _NO_CREDENTIALS_ERRORS = {
     *("ClientAuthenticationError", "CredentialUnavailableError"),
 }
 """The errors of drivers that find no credentials, or cannot renew them."""
+_CHECKSUM_CODES = {"SignatureDoesNotMatch", "MissingContentLength", "XAmzContentSHA256Mismatch", "NotImplemented"}
+"""Error codes with which stores other than Amazon's reject the optional checksums that botocore adds to an upload."""
+_CHECKSUM_WORDS = ("checksum", "x-amz-content-sha256", "aws-chunked", "trailer")
+_WITHOUT_CHECKSUMS = (
+    'If the store is not Amazon\'s, add "config_kwargs": {"request_checksum_calculation": "when_required"} to its '
+    "`store_options` in participant.json, and start the job again."
+)
 _NO_BUCKET = {"NoSuchBucket", "ContainerNotFound"}
 _NO_UPLOAD = "NoSuchUpload"
 
@@ -150,6 +157,7 @@ class Bucket(Remote):
         super().__init__(url, cache, scratch, options)
         self._interrupted: dict[str, _MultipartUpload] = {}  # by digest; a running upload is not in here
         driver = driver_of(url)
+        self._is_s3 = driver is not None and driver.package == "s3fs"
         if driver is not None:
             self.ca_variable, self.retry_s = driver.ca_variable, driver.retry_s
 
@@ -193,6 +201,13 @@ class Bucket(Remote):
             if isinstance(error, BlobRefusedError):
                 raise
 
+    def has_versioning(self, digest: str) -> bool | None:
+        """Return whether S3 would keep this blob after its deletion; None for other stores, which do not show it.
+
+        The blob's version needs no permission beyond reading the blob, unlike the bucket's settings.
+        """
+        return self._call_s3("head_object", digest).get("VersionId", "null") != "null" if self._is_s3 else None
+
     def _download_byte_range(self, digest: str, start: int, end: int) -> bytes:
         """Download a blob's bytes from `start` up to `end`. The result is empty if `start` is past the blob's end."""
 
@@ -210,8 +225,7 @@ class Bucket(Remote):
 
     def _send(self, digest: str, source: Path | bytes, size: int) -> Iterable[int]:
         """Upload a blob: a large one to S3 in parts, between which other uploads can pass, and others in one piece."""
-        driver = driver_of(self._url)
-        if driver is not None and driver.package == "s3fs" and size > 2 * _UPLOAD_PART:
+        if self._is_s3 and size > 2 * _UPLOAD_PART:
             return self._send_in_parts(digest, source, size)
         return super()._send(digest, source, size)
 
@@ -308,6 +322,17 @@ class Bucket(Remote):
         response = ErrorResponse.of(error)
         if response.is_throttled:
             return StoreWaitError(f"{self} is throttling requests ({response})", **_THROTTLED_ERROR)
+        if self._may_reject_checksum(response, error):
+            if not response.is_unauthenticated:
+                return BlobStoreError(
+                    f"{self} rejects an upload, probably for its checksum ({response})", remedy=_WITHOUT_CHECKSUMS
+                )
+            # A wrong secret gets the same answer, so a job must go on waiting for renewed credentials.
+            return StoreWaitError(
+                f"{self} does not accept the upload's checksum, or the credentials ({response})",
+                code=_CREDENTIALS,
+                remedy=f"{_WITHOUT_CHECKSUMS} If that does not help: {self._reset_credentials()['remedy']}",
+            )
         if response.is_unauthenticated:
             return StoreWaitError(f"{self} does not accept the credentials ({response})", **self._reset_credentials())
         if response.status == 403:
@@ -328,6 +353,15 @@ class Bucket(Remote):
         if response.status >= 500 or response.status == 408 or response.code == "IncompleteBody":
             return StoreWaitError(f"{self} answers with {response}")
         return super()._write_error(error)
+
+    def _may_reject_checksum(self, response: ErrorResponse, error: BaseException) -> bool:
+        """Return whether an upload to S3 had an optional checksum, and failed as it does in stores that take none."""
+        is_named = response.status == 400 and any(word in str(error).lower() for word in _CHECKSUM_WORDS)
+        opened = self.__dict__.get("_place")
+        if not self._is_s3 or opened is None or not (is_named or response.code in _CHECKSUM_CODES):
+            return False
+        # The setting can also come from the environment or from a profile. Older versions of botocore lack it.
+        return getattr(opened[0].s3.meta.config, "request_checksum_calculation", None) == "when_supported"
 
     def _reset_credentials(self) -> dict[str, str]:
         """Discard the cached fsspec file system, so that the next request rereads the object store's credentials.

@@ -42,6 +42,7 @@ class S3:
         self.asked: list[str] = []
         self.received = 0
         self.refuse: Callable[[str, str, str], Refusal] = lambda _method, _path, _key: None
+        self.checksum_refusal: Refusal = None  # the answer to an upload with an optional checksum
         self.hides = False  # as AWS does towards who may not list: 403 for what is not there
         self._server = werkzeug.serving.make_server("127.0.0.1", 0, self._answer, threaded=True, request_handler=_Quiet)
         self.url = f"http://127.0.0.1:{self._server.server_port}"
@@ -69,6 +70,8 @@ class S3:
         self.received += int(environ.get("CONTENT_LENGTH") or 0)
         key = environ.get("HTTP_AUTHORIZATION", "").partition("Credential=")[2].partition("/")[0]
         refusal = self.refuse(method, path, key)
+        if method == "PUT" and any("CHECKSUM" in name for name in environ):
+            refusal = refusal or self.checksum_refusal
         if refusal is None and self.hides:
             statuses: list[str] = []
             body = self._application(environ, lambda status, headers, *_: statuses.append((status, headers)))

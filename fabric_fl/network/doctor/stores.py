@@ -109,6 +109,7 @@ def check_channel_stores(profile: ConnectionProfile, members: Collection[str]) -
             yield finding if isinstance(finding, Weakness) else Weakness(finding.problem, f"{finding.remedy} {_NAT}")
     yield from _check_upload(settings)
     yield from check_encryption(settings, url)
+    yield from check_own_bucket(settings)
 
 
 def _check_upload(settings: ParticipantFile) -> Iterator[Finding]:
@@ -171,6 +172,27 @@ def check_encryption(settings: ParticipantFile, published: str | None) -> Iterat
                 f"the store of {msp_id} is not encrypted: anyone on the way to {server.hostname} can read its blobs",
                 "Use an https:// endpoint." if driver_of(url) else f"At {msp_id}, {_SERVE}",
             )
+
+
+def check_own_bucket(settings: ParticipantFile) -> Iterator[Finding]:
+    """Yield a warning if the organisation's store is a bucket that takes no upload, or may keep deleted blobs."""
+    if driver_of(settings.store) is None:
+        return
+    from fabric_fl.blobs.object_stores import Bucket  # It imports fsspec, which a folder does not need.
+
+    bucket = Bucket(settings.store, None, None, dict(settings.store_options.get(settings.msp_id, {})))
+    try:
+        bucket.write(_SAMPLE_DIGEST, _SAMPLE)  # An earlier copy would show the setting of its own time.
+        has_versioning = bucket.has_versioning(_SAMPLE_DIGEST)
+    except BlobStoreError as error:
+        yield Weakness(f"your bucket cannot be checked for versioning: {error.message}", error.remedy)
+        return
+    if has_versioning is not False:
+        cause = f"{bucket} has versioning, so" if has_versioning else f"if {bucket} has versioning or soft delete,"
+        yield Weakness(
+            f"{cause} it keeps the updates that freeing and retention delete",
+            "Turn that off and delete the old versions, or let a lifecycle rule delete them. `doctor` sees no rules.",
+        )
 
 
 def _read_sample(store: BlobStore) -> None:

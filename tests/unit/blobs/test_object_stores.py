@@ -24,7 +24,9 @@ from fabric_fl.blobs import (
     StoreWaitError,
     object_stores,
 )
+from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.jobs.stores import NamedStores, own_store
+from fabric_fl.network.doctor.stores import check_own_bucket
 from hlf.profile import ParticipantFile
 
 BLOB = b"a model"
@@ -447,3 +449,41 @@ def test_copies_stay_while_they_are_used_and_do_not_outlive_a_killed_process(tmp
     # three are in use, one has just been, and four are at hand for who asks again
     assert outputs == ["3 8000\n"] * 2
     assert len(list(tmp_path.iterdir())) == 1  # the second removed what the first had left
+
+
+@pytest.mark.parametrize(
+    "refusal", [(403, "SignatureDoesNotMatch"), (411, "MissingContentLength"), (400, "UnsupportedChecksumHeader")]
+)
+def test_a_rejected_checksum_gets_a_remedy_that_works(store, server, refusal):
+    server.checksum_refusal = refusal
+    with pytest.raises(BlobStoreError) as caught:
+        store.put(BLOB)
+    assert "checksum" in caught.value.message
+    setting = json.loads("{" + re.search(r'"config_kwargs": {.*}', caught.value.remedy)[0] + "}")
+    corrected = BlobStore("s3://bucket/org1", **options(server, **setting))
+    assert corrected.put(BLOB).digest == DIGEST
+
+    server.refuse = lambda *_: (403, "SignatureDoesNotMatch")
+    with pytest.raises(StoreWaitError, match="does not accept the credentials"):
+        corrected.put(BLOB)
+
+
+def test_a_users_settings_replace_only_the_defaults_that_they_name(server):
+    filesystem, _ = driver_of("s3://").open("s3://bucket", options(server, config_kwargs={"read_timeout": 99}))
+    config = filesystem.s3.meta.config
+    assert (config.connect_timeout, config.read_timeout, config.retries["total_max_attempts"]) == (10, 99, 2)
+
+
+def test_doctor_warns_of_a_bucket_that_keeps_deleted_updates(store, server, tmp_path):
+    fields = {"schema": 1, "msp_id": "Org1MSP", "channel": "fl", "chaincode": "fl", "private": "private", "stores": {}}
+    fields |= {"store": "s3://bucket/org1", "store_options": {"Org1MSP": options(server)}}
+    (tmp_path / "participant.json").write_text(json.dumps(fields))
+    settings = ParticipantFile.load(tmp_path / "participant.json")
+    assert not list(check_own_bucket(settings))
+
+    administrator, _ = driver_of("s3://").open("s3://bucket", options(server))
+    administrator.call_s3("put_bucket_versioning", Bucket="bucket", VersioningConfiguration={"Status": "Enabled"})
+    store.delete(store.put(BLOB).digest)
+    assert administrator.call_s3("list_object_versions", Bucket="bucket", Prefix=f"org1/{DIGEST}")["Versions"]
+    (warning,) = check_own_bucket(settings)
+    assert "has versioning, so it keeps the updates" in warning.problem

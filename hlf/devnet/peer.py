@@ -58,7 +58,7 @@ class Peer:
             self.msp_id, channel.ledger, channel.definitions, configured, ChaincodeStore(packages)
         )
         builtins = (
-            QSCC(channel.ledger, self._acl),
+            QSCC(channel.ledger, self._acl, lambda: channel.height(self.msp_id)),
             CSCC(channel.ledger, channel.config, self._acl),
             LifecycleSCC(self.deployment, channel.config.organizations, self._acl),
         )

@@ -6,6 +6,7 @@ They answer on the peer, outside any simulation. Texts are Fabric's (``core/scc`
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from typing import Any, TypeAlias
 
 from fabric_protos.peer import proposal_response_pb2, query_pb2
@@ -46,8 +47,9 @@ class QSCC:
 
     name = "qscc"
 
-    def __init__(self, ledger: KVLedger, acl: ACL) -> None:
+    def __init__(self, ledger: KVLedger, acl: ACL, height: Callable[[], int | None] = lambda: None) -> None:
         self._ledger = ledger
+        self._height = height  # A peer that lags has fewer blocks than the ledger.
         self._acl = acl
 
     def invoke(self, params: TransactionParams, args: list[bytes]) -> Response:
@@ -75,7 +77,7 @@ class QSCC:
         """Look up the chain info, transaction or block that a `qscc` function asks for, and return the response."""
         text = argument.decode(errors="replace")
         if function == "GetChainInfo":
-            return success(self._ledger.chain_info())
+            return success(self._ledger.chain_info(self._height()))
         if function == "GetTransactionByID":
             transaction = self._ledger.transaction(text)
             if transaction is None:

@@ -126,6 +126,11 @@ def open_channel(endpoint: Endpoint, *, attempt_ms: int = _ATTEMPT_MS) -> grpc.C
     return grpc.secure_channel(endpoint.address, credentials, options)
 
 
+def client_certificate_hash(endpoint: Endpoint) -> bytes:
+    """Return the SHA-256 of the TLS client certificate, which binds a request for blocks to it; empty without one."""
+    return x509.load_pem_x509_certificate(endpoint.client[0]).fingerprint(hashes.SHA256()) if endpoint.client else b""
+
+
 @contextmanager
 def _open_gateway(
     endpoints: Sequence[Endpoint],
@@ -139,8 +144,7 @@ def _open_gateway(
         attempt_ms = _ATTEMPT_MS if len(endpoints) == 1 else _FAILOVER_ATTEMPT_MS
         channels = [stack.enter_context(open_channel(endpoint, attempt_ms=attempt_ms)) for endpoint in endpoints]
         channel = channels[0] if len(channels) == 1 else FailoverChannel(channels)
-        client_tls = endpoints[0].client
-        client_hash = x509.load_pem_x509_certificate(client_tls[0]).fingerprint(hashes.SHA256()) if client_tls else b""
+        client_hash = client_certificate_hash(endpoints[0])
         yield stack.enter_context(
             Gateway(channel, identity, sign=sign, timeouts=timeouts, tls_client_certificate_hash=client_hash)
         )

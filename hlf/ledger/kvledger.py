@@ -189,11 +189,11 @@ class KVLedger:
         envelope = common_pb2.Envelope.FromString(block.data.data[status.index])
         return transaction_pb2.ProcessedTransaction(transactionEnvelope=envelope, validationCode=status.code)
 
-    def chain_info(self) -> ledger_pb2.BlockchainInfo:
-        """Return the ledger's height and the hashes of its last two blocks, as a `BlockchainInfo` message."""
+    def chain_info(self, height: int | None = None) -> ledger_pb2.BlockchainInfo:
+        """Return the ledger's height, or an earlier `height`, with the hashes of the last two blocks up to it."""
         with self._database.reader() as connection:
             blocks = BlockStore(connection)
-            height = blocks.height()
+            height = blocks.height() if height is None else height
             current, previous = blocks.header_hash(height - 1), blocks.header_hash(height - 2)
         return ledger_pb2.BlockchainInfo(height=height, currentBlockHash=current, previousBlockHash=previous)
 

@@ -23,7 +23,9 @@ from waiting import wait_for
 import fabric_fl as fl
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
+from hlf.gateway.orderer import ordered_height
 from hlf.osutil.ports import free_ports
+from hlf.profile import ConnectionProfile
 
 pytestmark = [
     *needs_fabric,
@@ -160,6 +162,10 @@ def test_the_audit_and_the_models_proof_hold(network, banks, trained, task):
         (ROOT / "tests/vectors/bank_network.tar.xz").write_bytes(
             lzma.compress((nord.folder / "short.tar").read_bytes())
         )
+
+
+def test_the_pages_profile_lets_a_store_ask_the_orderer(banks, trained):
+    assert ordered_height(ConnectionProfile.load(banks["See"].folder / "hospital")) > ROUNDS
 
 
 def test_doctor_names_the_dead_peer_and_goes_on(banks, trained):

@@ -50,19 +50,23 @@ class Served:
         return BlobStore(self.blobs).put(content).digest
 
     def ask(self, msp, method, path, body=None, **headers):
-        """Return the status and body that a plain HTTPS client gets, with the certificate in an MSP folder."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        if msp is not None:
-            folder = self.network.organization(msp) / "msp" if isinstance(msp, str) else msp
-            context.load_cert_chain(next(folder.glob("signcerts/*")), next(folder.glob("keystore/*")))
-        connection = http.client.HTTPSConnection("localhost", self.port, context=context, timeout=60)
-        try:
-            connection.request(method, path, body, {name.replace("_", "-"): text for name, text in headers.items()})
-            with connection.getresponse() as response:
-                return response.status, response.read()
-        finally:
-            connection.close()
+        folder = self.network.organization(msp) / "msp" if isinstance(msp, str) else msp
+        return ask_store(self.port, folder, method, path, body, **headers)
+
+
+def ask_store(port, folder, method, path, body=None, **headers):
+    """Return the status and body that a plain HTTPS client gets, with the certificate in an MSP folder."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if folder is not None:
+        context.load_cert_chain(next(folder.glob("signcerts/*")), next(folder.glob("keystore/*")))
+    connection = http.client.HTTPSConnection("localhost", port, context=context, timeout=60)
+    try:
+        connection.request(method, path, body, {name.replace("_", "-"): text for name, text in headers.items()})
+        with connection.getresponse() as response:
+            return response.status, response.read()
+    finally:
+        connection.close()
 
 
 @contextmanager

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 from pathlib import Path
 
 from fabric_fl.ledger.admission import member_organisations
+from fabric_fl.network.store.current_peers import CurrentPeers, PeerBehindError
 from hlf.errors import FabricError
 from hlf.gateway import EvaluateError, connect
 from hlf.gateway.peer import query_own_peers
@@ -29,14 +30,24 @@ class MemberList:
     While no contract answers, the last list stays in force. Before `consortium init` there can be no task, and the
     whole channel is served, but only for as long as the contract confirms that. A store that starts with blobs stays
     closed to the channel, because a consortium may exist in blocks that its peer has not yet received.
+
+    While the peer is known to be behind, nobody is served: it may lack a dismissal or a revocation.
+
+    Args:
+        profile: The organisation's profile.
+        on_current: Gets a profile whose peers are not behind, before their list is used.
     """
 
-    def __init__(self, profile: ConnectionProfile) -> None:
+    def __init__(self, profile: ConnectionProfile, on_current: Callable[[ConnectionProfile], None]) -> None:
+        self._on_current = on_current
+        self._peers = CurrentPeers()
+        self._is_behind = False
+        self._has_reconnected = False
         self._file = profile.file
         self._named = {profile.msp_id, *profile.participant.readers}
         self._members: frozenset[str] | None = None
         self._is_before_init = False
-        self._was_empty = not any(Path(profile.participant.store).glob("[0-9a-f]" * 64))
+        self._may_open = not any(Path(profile.participant.store).glob("[0-9a-f]" * 64))
         self._is_stale = threading.Event()
         self._failure: str | None = None
 
@@ -47,6 +58,8 @@ class MemberList:
 
     def organisations(self, on_channel: Collection[str]) -> Collection[str]:
         """Return the MSP IDs that are served, given those of the channel."""
+        if self._is_behind:
+            return ()
         return on_channel if self._is_before_init else self._named.union(self._members or ())
 
     def start(self) -> None:
@@ -54,29 +67,46 @@ class MemberList:
         self._refresh()
         threading.Thread(target=self._keep_fresh, name="members", daemon=True).start()
 
-    def notify(self) -> None:
-        """Have the contract asked again, because the members may have changed. Thread-safe."""
+    def notify(self, *, has_reconnected: bool = False) -> None:
+        """Have the contract asked again, and after a new connection to the peer also the orderers. Thread-safe."""
+        if has_reconnected:
+            self._has_reconnected = True
         self._is_stale.set()
 
     def _keep_fresh(self) -> None:
         while True:
-            self._is_stale.wait(_RETRY_S if self._failure is not None or self._members is None else _REFRESH_S)
+            is_waiting = self._failure is not None or self._members is None or self._peers.is_awaiting_orderers
+            self._is_stale.wait(_RETRY_S if is_waiting else _REFRESH_S)
             self._is_stale.clear()
             self._refresh()
 
     def _refresh(self) -> None:
+        if self._has_reconnected:
+            self._has_reconnected = False
+            self._peers.restart()
         try:
             profile = ConnectionProfile.load(self._file)
             self._named = {profile.msp_id, *profile.participant.readers}
-            members = _ask_for_members(profile)
-            if members is None and not self._was_empty:
+            current = self._peers.select(profile)
+            self._on_current(current)
+            self._is_behind = False
+            members = _ask_for_members(current)
+            if members is None and not self._may_open:
                 self._note_failure(_NO_CONSORTIUM)
                 return
+        except PeerBehindError as error:
+            if not self._is_behind:
+                _log.warning("the store is closed until its peer has caught up: %s", error)
+            self._members = None
+            self._is_before_init = False
+            self._is_behind = True
+            return
         except Exception as error:  # noqa: BLE001 -- if this thread ended, former members could go on reading
             self._note_failure(error.message if isinstance(error, FabricError) else repr(error))
             return
         if members is not None and (members != self._members or self._failure is not None):
             self._members = members
+            self._may_open = False
             _log.info("the members are %s", ", ".join(sorted(members)))
         self._is_before_init = self._members is None
         self._failure = None

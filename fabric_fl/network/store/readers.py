@@ -8,6 +8,7 @@ import threading
 import time
 from collections.abc import Collection
 from contextlib import suppress
+from functools import partial
 
 from cryptography.hazmat.primitives.serialization import Encoding
 from fabric_protos.common import common_pb2
@@ -65,7 +66,8 @@ class Readers:
 
     def __init__(self, profile: ConnectionProfile, tls: ssl.SSLContext) -> None:
         self._profile, self._tls = profile.file, tls
-        self.members = MemberList(profile)
+        self.members = MemberList(profile, partial(self._read_config, is_current=True))
+        self._reading_config = threading.Lock()
         self._is_refused = False
         self._config: ChannelConfig | None = None
         self._is_known = threading.Event()
@@ -94,19 +96,17 @@ class Readers:
             try:
                 # Reload: the client's certificate may have been renewed.
                 profile = ConnectionProfile.load(self._profile)
-                # Open the block stream before querying the configuration, so that no change is missed.
-                with (
-                    connect(profile) as gateway,
-                    gateway.network(profile.participant.channel).filtered_block_events() as blocks,
-                ):
-                    self._adopt(channel_config(profile))
-                    self._is_refused, reported = False, None
-                    self.members.notify()
-                    for block in blocks:
-                        if _may_change_members(block, profile.participant.chaincode):
-                            self.members.notify()
-                        if any(each.type == common_pb2.CONFIG for each in block.filtered_transactions):
-                            self._adopt(channel_config(profile))
+                with connect(profile) as gateway:
+                    network = gateway.network(profile.participant.channel)
+                    # Fix the first block before querying the configuration, so that no change is missed. The stream
+                    # must not resume automatically, because a peer can come back with fewer blocks.
+                    request = network.new_filtered_block_events_request(start_block=network.height())
+                    with request.get_events() as blocks:
+                        self._read_config(profile)
+                        self._is_refused, reported = False, None
+                        self.members.notify(has_reconnected=True)
+                        for block in blocks:
+                            self._note_changes(block, profile)
             except Exception as error:  # noqa: BLE001 -- if this thread ended, dismissed members could go on reading
                 reason = error.message if isinstance(error, FabricError) else repr(error)
                 self._is_refused |= any(words in reason for words in _REFUSED)
@@ -116,9 +116,25 @@ class Readers:
                 reported = waiting
             time.sleep(_RETRY_S)
 
+    def _note_changes(self, block: events_pb2.FilteredBlock, profile: ConnectionProfile) -> None:
+        is_config = any(each.type == common_pb2.CONFIG for each in block.filtered_transactions)
+        if is_config:
+            self._read_config(profile)
+        if is_config or _may_change_members(block, profile.participant.chaincode):
+            self.members.notify()
+
+    def _read_config(self, profile: ConnectionProfile, *, is_current: bool = False) -> None:
+        """Adopt a newer configuration. From peers that are not behind, adopt any other: the ledger has gone back."""
+        with self._reading_config:
+            config, known = channel_config(profile), self._config
+            if (
+                known is None
+                or config.config.sequence > known.config.sequence
+                or (is_current and config.config != known.config)
+            ):
+                self._adopt(config)
+
     def _adopt(self, config: ChannelConfig) -> None:
-        if self._config is not None and config.config.sequence <= self._config.config.sequence:
-            return
         for msp in map(config.msps.__getitem__, config.organizations):
             for authority in (*msp.root_certs, *msp.intermediate_certs):
                 self._tls.load_verify_locations(cadata=authority.public_bytes(Encoding.DER))

@@ -102,9 +102,9 @@ def _members_only(readers: Readers) -> Middleware:
     @web.middleware
     async def check(request: web.Request, handler: Handler) -> web.StreamResponse:
         connection = request.get_extra_info("ssl_object")
-        is_known = readers.members.is_known  # Read this first, because the list can arrive during `identify`.
+        is_known = readers.members.is_known  # Read this twice, because the list can come or go during `identify`.
         request[_READER] = connection and readers.identify(connection.getpeercert(binary_form=True))
-        if not request[_READER] and not is_known:
+        if not request[_READER] and not (is_known and readers.members.is_known):
             raise web.HTTPServiceUnavailable(text="The store waits for the contract to list the consortium's members.")
         if not request[_READER]:
             raise web.HTTPForbidden(text="This certificate is revoked, or not that of a present member.")

@@ -1,0 +1,39 @@
+"""Ask a channel's orderers directly how many blocks they have."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
+
+import grpc
+from fabric_protos.common import common_pb2
+from fabric_protos.orderer import ab_pb2, ab_pb2_grpc
+
+from hlf import protoutil
+from hlf.gateway.connection import client_certificate_hash, open_channel
+from hlf.identity import SigningIdentity
+from hlf.profile import ConnectionProfile, Endpoint
+
+_TIMEOUT_S = 5.0
+
+
+def ordered_height(profile: ConnectionProfile) -> int | None:
+    """Return the most blocks that one of the profile's orderers has of its channel; None if none answers."""
+    ask = partial(_height, profile.identity, profile.participant.channel)
+    with ThreadPoolExecutor(len(profile.orderers) or 1, "orderer") as pool:
+        return max(filter(None, pool.map(ask, profile.orderers)), default=None)
+
+
+def _height(identity: SigningIdentity, channel: str, orderer: Endpoint) -> int | None:
+    newest = protoutil.seek_newest()
+    seek = ab_pb2.SeekInfo(start=newest, stop=newest, content_type=ab_pb2.SeekInfo.HEADER_WITH_SIG)
+    request = protoutil.create_signed_envelope(
+        common_pb2.DELIVER_SEEK_INFO, channel, identity, seek, tls_cert_hash=client_certificate_hash(orderer)
+    )
+    with open_channel(orderer) as connection:
+        try:
+            answers = list(ab_pb2_grpc.AtomicBroadcastStub(connection).Deliver(iter([request]), timeout=_TIMEOUT_S))
+        except grpc.RpcError:
+            return None
+    # An orderer that has no leader, or rejects the request, sends only a status.
+    return next((each.block.header.number + 1 for each in answers if each.HasField("block")), None)

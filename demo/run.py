@@ -35,7 +35,7 @@ def main() -> int:
     """
     parser = argparse.ArgumentParser(prog="python -m demo", description="Gardens train one model on their own network.")
     masks = parser.add_mutually_exclusive_group()
-    masks.add_argument("--plain", action="store_true", help="validators read and score each update; the default")
+    masks.add_argument("--plain", action="store_true", help="no masks, so that each update gets a score; the default")
     masks.add_argument("--masked", action="store_true", help="mask the updates, which then cannot be scored")
     parser.add_argument("--seed", type=int, default=0, help="divide the leaves differently; from 0 to 2**32 - 1")
     parser.add_argument("--home", type=Path, help="keep the network, the exports and the log in this folder")

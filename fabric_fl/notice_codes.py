@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
+
 NOTE_PREFIX = "FL-NOTE-"
 """Begins the codes that cannot be errors, because other threads report them, or a job that is already ending."""
 WAITING = "FL-NOTE-WAITING"
 
 MEANINGS = {
     # Creating a task
-    "FL-WARN-NOT-MASKED": "Validators can read each organisation's update, which reveals something about its records. "
+    "FL-WARN-NOT-MASKED": f"Without masks, {WHO_READS_PLAIN}, even if they take no part in the task. "
+    "An update reveals something about an organisation's records. "
     "With masks (secure aggregation), they read only sums, and single updates get no scores: see `fabric-fl docs "
     "privacy`.",
     "FL-WARN-MISSING-MEMBER": "The masks of a group cancel only if all its members send an update. So a missing member "
@@ -49,7 +52,8 @@ MEANINGS = {
     "FL-WARN-FIRST-MODEL": "All members read the first model without masks or noise. Means, variances or weights that "
     "come from your records can reveal single values.",
     "FL-WARN-EXACT-FIGURES": "These figures are published exactly, although the task has masks or noise. They can "
-    "reveal single records.",
+    "reveal single records. With a share as holdout, they include your number of training records, which then depends "
+    "on the records' values.",
     "FL-WARN-REVEALED-UPDATE": "Members can compare the sums of several masked tasks, and so learn about one "
     "organisation's update: see `fabric-fl docs privacy-details`.",
     "FL-WARN-UNEQUAL-GROUP": "One member has far more examples than another in its masking group, so the group's sum "
@@ -80,7 +84,8 @@ MEANINGS = {
     "something else.",
     "FL-WARN-LOCAL-ARRAYS": "The file holds arrays that only your organisation has trained. No masks protect them.",
     "FL-WARN-OPEN-PORT": "The executor of TensorFlow Federated listens on all network interfaces, without "
-    "authentication. The built-in training does not start it: see `fabric-fl docs tff`.",
+    "authentication. The built-in training does not start it: see `fabric-fl docs tff`. `torchrun` also listens "
+    "in that way: see `fabric-fl docs ports`.",
     # Your data
     "FL-WARN-UNSCALED": "Training works best if features and targets are about 1 in size. All organisations must scale "
     "them by the same numbers, such as those of `column_statistics`.",

@@ -98,7 +98,7 @@ class UpdateHeader:
 
 @dataclass(frozen=True)
 class UpdateBlob:
-    """A participant's quantised update: read by the task's validators, never written to the ledger.
+    """A participant's quantised update: kept in blob stores, never written to the ledger.
 
     Its tensors are int32 in the model's layout or, with 8 bits, as `stored_layout` describes them.
     """

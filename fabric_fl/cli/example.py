@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.cli.support.output import Output, with_output
 
 if TYPE_CHECKING:
@@ -27,7 +28,7 @@ _MASKED_PAYMENT_NOTE = (
 @click.option(
     "--home", type=click.Path(path_type=Path), help="Folder for the files and the network; default: a temporary one."
 )
-@click.option("--plain", is_flag=True, help="Train without masks: validators read and score each update.")
+@click.option("--plain", is_flag=True, help=f"Train without masks, and with scores: {WHO_READS_PLAIN}.")
 @click.option("--seeds", type=click.IntRange(1, 100), help="For `machines`: the number of simulations; default: one.")
 @with_output
 def example(trade: str, home: Path | None, plain: bool, seeds: int | None, out: Output) -> None:

@@ -127,7 +127,7 @@ def register(name: str, description: str, contact: str | None, profile: Path, ou
     help="The smallest number of devices with which a round can end.",
 )
 @click.option("--holdout", help="The held-out records: another such file, or a share of the table such as 0.2.")
-@click.option("--masked-only", is_flag=True, help="Do not train if validators can read your updates.")
+@click.option("--masked-only", is_flag=True, help="Do not train unless your updates are masked.")
 @with_accept(
     {
         REVEALED_UPDATE: "TASK and other tasks together reveal an organisation's update",

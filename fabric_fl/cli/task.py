@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl._command_text import command_line
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl._waivers import REVEALED_UPDATE, SITE_COLUMN
 from fabric_fl.cli.draft import draft
 from fabric_fl.cli.fields import fields
@@ -43,9 +44,7 @@ if TYPE_CHECKING:
 _COMMAND = "  fabric-fl "
 """Prefix of a printed command. Such lines keep their MSP IDs, which other lines replace with names."""
 
-with_plain = click.option(
-    "--plain", is_flag=True, help="Leave out the file's `masking`: validators read and score each update."
-)
+with_plain = click.option("--plain", is_flag=True, help=f"Leave out the file's `masking`: {WHO_READS_PLAIN}.")
 with_waivers = with_accept(
     {
         REVEALED_UPDATE: "with other tasks, it reveals an organisation's update",
@@ -156,9 +155,7 @@ def _print_created_task(created: Task, out: Output, noise: str = "", read: Itera
 )
 @click.option("--with", "including", multiple=True, metavar="ORG", help="An organisation that joins as a trainer.")
 @click.option("--best", is_flag=True, help="Go back to the model with the lowest held-out loss.")
-@click.option(
-    "--plain", is_flag=True, help="Let validators read updates from now on, although the old task was masked."
-)
+@click.option("--plain", is_flag=True, help=f"Do not mask, although the old task was masked: {WHO_READS_PLAIN}.")
 @with_waivers
 @with_profile
 @with_output
@@ -476,7 +473,7 @@ def _stuck_round_advice(ledger: FLLedger, status: TaskStatus, stop: Stopped | No
     notice, discloses = consequence(ledger, task, following, absent)
     command = without_command(task, following, absent, accept=discloses)
     if command is not None:
-        read = "; validators then read each update" if "--plain" in command else ""
+        read = f"; then {WHO_READS_PLAIN}" if "--plain" in command else ""
         yield "To continue without " + all_of(absent) + f"{read}:"
         yield _command_row(command)
     if notice:

@@ -103,7 +103,7 @@ class OrganisationContext:
         store, others: Its own blob store, and the other organisations' stores by MSP ID.
         trainer, worker: The object that trains and evaluates, and the one that sums updates in a separate process.
         on_step: Called with (step, task, round) after each completed step.
-        masked_only: Whether to reject training in which validators could read its updates.
+        masked_only: Whether to reject training in which its updates are not masked.
         keep: "horizon" deletes the files of rounds older than a task's `horizon_rounds`; "all" deletes nothing.
         is_dismissed: Returns whether the other organisations have dismissed this one.
         rules: The privacy rules that an analysis must meet before the organisation joins it.

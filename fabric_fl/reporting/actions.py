@@ -212,10 +212,11 @@ def run_command(task: Mapping[str, Any], me: str | None = None) -> str:
         return joint.call
     if brings == PROGRAM:
         return f'me.train("{name}", data, model=…, fit=…, evaluate=…)' if kind_of(kind).own_code else PROGRAM
+    holdout = "HOLDOUT.csv" if task.get("privacy") else "0.2"  # Noise does not cover the count that a share leaves.
     given = {
         NOTHING: (),
         LOG: ("--log", "FILE.npz"),
-        TABLE: ("--data", "FILE.csv", *(("--holdout", "0.2") if holds_out(task) else ())),
+        TABLE: ("--data", "FILE.csv", *(("--holdout", holdout) if holds_out(task) else ())),
         ARRAYS: ("--data", "my-data.npz", "--holdout", "my-holdout.npz"),
     }
     return command_line("participant", "run", name, *given[brings])

@@ -11,6 +11,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, in_words, listed
@@ -216,7 +217,7 @@ def _rule_notices(task: Task, in_form: bool) -> Iterator[Notice]:
             )
         else:
             remedy = (
-                "For contribution scores, remove `masking`; validators can then read each update. "
+                f"For contribution scores, remove `masking`; then {WHO_READS_PLAIN}. "
                 f"With {2 * MIN_GROUP_SIZE} or more trainers, `masking: {{groups: 2}}` scores each group instead."
             )
         yield Notice(

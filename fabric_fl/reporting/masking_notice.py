@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.display_names import all_of, called, joined, organisations
 from fabric_fl.ledger.weights import unequal_weights_warning
@@ -21,7 +22,7 @@ def privacy(task: Task) -> str:
     if (joint := joint_task_text(task.to_json())) and joint.readers:
         return f"updates are zeros: {joint.readers}"
     if task.masking is None:
-        return "updates are plain: " + organisations(task.validators) + " can read each of them, never the data"
+        return f"updates are plain: {WHO_READS_PLAIN}"
     pairs = (
         "; in a group of three, any two together can read what the third one sends" if _has_group_of_three(task) else ""
     )
@@ -55,8 +56,7 @@ def reader_clauses(task: Task, member: str) -> tuple[str, str]:
         return before_joining(task), ""
     group = next((group for group in task.groups if member in group), None)
     if group is None:
-        clause = "the validators " + organisations(task.validators) + " read each of your updates; your data stays here"
-        return clause, ""
+        return f"{WHO_READS_PLAIN}; your data stays here", ""
     notice = "your updates are masked: members read only the sum of those of " + organisations(group)
     return notice, "any two of these together can read what the third one sends" if len(group) == MIN_GROUP_SIZE else ""
 

@@ -22,7 +22,8 @@ class TaskView:
         state: "running", "finished" or "cancelled".
         models: Number of committed models.
         trainers: MSP IDs of the organisations whose data the task uses.
-        readers: MSP IDs of the validators that read each update; empty with secure aggregation.
+        readers: MSP IDs of the validators, which fetch each update; empty with secure aggregation. More organisations
+            can read the updates: `reading` says which.
         sums: The secure aggregation groups, as tuples of MSP IDs. All members see each group's sum of updates. Empty
             without secure aggregation.
         noise: Whether the task trains with differential privacy.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl._text import count_of
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.task_config import steps_in, with_steps
@@ -116,7 +117,7 @@ def sentences(task: dict[str, Any], *, readers: bool = True) -> list[str]:
         if min(sizes, default=trainers // task["masking"]["groups"]) == MIN_GROUP_SIZE:
             lines.append("In a group of three, any two together can read what the third one sends.")
     elif readers:
-        lines.append("Validators can read each update, but not the records.")
+        lines.append(f"{capitalised(WHO_READS_PLAIN)}.")
     if task.get("privacy"):
         lines.append("Noise in training hides single records; privacy budgets pay for it.")
     if task.get("data"):

@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl._text import in_words
 from fabric_fl.aggregation.sizes import round_bytes, update_bytes
 from fabric_fl.ledger.group_plans import absences_survived, fewest_updates
@@ -158,7 +159,7 @@ def _updates_moved(task: Task) -> tuple[int, int]:
 
 
 def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Iterator[Notice]:
-    """Yield a warning if a new task does not use secure aggregation, which means that validators can read each update.
+    """Yield a warning if a new task does not use secure aggregation, and say who can read its updates.
 
     This takes the task's fields as a mapping, because the warning must appear before the task is on the ledger. With
     `in_form`, the advice refers to the web form instead of the Python argument. For a Flower App's task, it names
@@ -171,7 +172,6 @@ def unmasked_notices(spec: Mapping[str, Any], *, in_form: bool = False) -> Itera
         yield (
             Notice(
                 "FL-WARN-NOT-MASKED",
-                f"{spec['id']} is not masked: its validators can read each organisation's update. "
-                f"To hide the updates, {remedy}.",
+                f"{spec['id']} is not masked: {WHO_READS_PLAIN}. To hide the updates, {remedy}.",
             )
         )

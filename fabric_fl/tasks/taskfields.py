@@ -8,6 +8,7 @@ from copy import deepcopy
 from dataclasses import dataclass
 from typing import Any
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.aggregation.metric_direction import direction_of
 from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F, round_bytes
 from fabric_fl.ledger.group_plans import fewest_updates
@@ -124,7 +125,7 @@ FIELDS: Mapping[str, TaskField] = {
     "masking": TaskField(
         "with {groups: 1}, only the sum of a group's updates can be read. With several groups, a missing member costs "
         "only its group; `members` can list each group's MSP IDs",
-        otherwise="validators read each update",
+        otherwise=WHO_READS_PLAIN,
     ),
     "privacy": TaskField(
         "with {epsilon: 3}, noise protects single records, and is charged to privacy budgets", otherwise="no noise"

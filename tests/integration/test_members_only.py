@@ -1,9 +1,12 @@
 """Whom a real store and a real web interface admit, on a channel that has more organisations than the consortium."""
 
 import json
+import shutil
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import coordinator_command
+import numpy as np
 import pytest
 from drawn_msps import authority, issue
 from foreign_channel import ORDERER, edited_msp, first_block
@@ -11,11 +14,16 @@ from served_pages import RunningPages
 from served_store import serving
 from waiting import wait_for
 
+import fabric_fl as fl
+from fabric_fl._plain_updates import PLAIN_READERS, WHO_READS_PLAIN
 from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError
 from fabric_fl.jobs.stores import store_of
+from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import FLLedger
+from fabric_fl.reporting.visibility import who_reads
 from fabric_fl.testing import ALL_ROLES, Network
 from fabric_fl.web.auth.login_client import LoginError
+from fabric_fl.workspace.approval_text import OTHERS, statement
 from hlf.devnet.identity import Organization
 from hlf.gateway import EvaluateError
 from hlf.gateway.peer import query_peer
@@ -115,6 +123,68 @@ def test_a_store_follows_the_consortium_also_while_contracts_are_down(stack, tmp
         assert statuses(store) == [503, 200, 503, 503]
         network.start("fl-org2")
         expect(200, 200, 403, 403, seconds=120)
+
+
+def test_a_store_waits_for_a_peer_that_is_behind_and_follows_a_ledger_that_goes_back(stack, tmp_path):
+    network = stack.enter_context(Network(4, endorsing=2, directory=tmp_path, time_limit=300))
+    ledger, backup = tmp_path / "devnet/ledger", tmp_path / "backup"
+
+    def copy_ledger(source, target):
+        network.kill("devnet")
+        shutil.rmtree(target, ignore_errors=True)
+        shutil.copytree(source, target)
+        network.start("devnet")
+        network.wait_until_ready()
+
+    def withdraw(name):
+        with network.gateway(name) as gateway:
+            FLLedger.on(gateway.network("fl")).withdraw()
+
+    founded(stack, network)
+    copy_ledger(ledger, backup)
+    network.fault("lag", msp_id="Org2MSP")
+    withdraw("org4")
+    store = stack.enter_context(serving(network, tmp_path))
+    assert statuses(store) == [503, 503, 503, 503]
+    network.fault("catch_up", msp_id="Org2MSP")
+    wait_for(lambda: statuses(store) == [200, 200, 200, 403], SOON_S, 0.2)
+
+    copy_ledger(backup, ledger)
+    wait_for(lambda: statuses(store) == [200, 200, 200, 200], SOON_S, 0.2)
+    withdraw("org3")
+    wait_for(lambda: statuses(store) == [200, 200, 403, 200], SOON_S, 0.2)
+
+
+def test_those_who_can_fetch_a_plain_update_are_those_whom_users_are_told(stack, tmp_path, caplog):
+    kinds = ("validator", "trainer", "member outside the task", "former member", "guest", "named reader", "outsider")
+    meanings = {
+        "validators": {"validator"},
+        "all members of the consortium": {"validator", "trainer", "member outside the task", "guest"},
+        "any other readers of their stores": {"named reader"},
+    }
+    founders = {"FL_CONSORTIUM": "Org1MSP,Org2MSP,Org3MSP,Org4MSP"}
+    network = stack.enter_context(Network(len(kinds), endorsing=1, environment=founders, time_limit=300))
+    ledgers = founded(stack, network)
+    for ledger in ledgers[:3]:
+        ledger.vote_on_motion("admit", "admit", "Org5MSP", operator="Org1MSP")
+    ledgers[3].withdraw()
+    name_readers(network, "Org6MSP")
+    jobs = [stack.enter_context(fl.connect(network.organization(name))) for name in ("org1", "org2")]
+    jobs[0].create_task("plain", describe_mlp([2, 1]), rounds=1, trainers=["org1", "org2"], validators=["org1"])
+    records = np.random.default_rng(0).normal(size=(2, 20, 2))
+    with ThreadPoolExecutor(2) as pool:
+        list(pool.map(lambda me, x: me.train("plain", (x, x[:, 0] > 0)), jobs, records))
+    (update,) = (each.reveal for each in ledgers[0].updates("plain", 1) if each.reveal.participant == "Org2MSP")
+    store = stack.enter_context(serving(network, tmp_path))
+
+    answers = [store.ask(name, "GET", f"/{update.digest}")[0] for name in network.names]
+
+    told = set().union(*(meanings[words] for words in PLAIN_READERS.split(" and ")))
+    assert answers == [200 if kind in told else 403 for kind in kinds]
+    task = ledgers[0].task("plain")
+    approval = dict(statement(task, "Org2MSP", {}, None).learn)[OTHERS]
+    for text in (caplog.text, *who_reads(task), *who_reads(task, "Org2MSP"), approval):
+        assert WHO_READS_PLAIN in text.lower()
 
 
 def test_store_web_interface_and_devnet_refuse_what_fabric_refuses_and_a_reader_gets_no_role(stack, tmp_path):

@@ -8,6 +8,7 @@ import pytest
 from shown_names import ONE, THREE, TWO, cells
 
 from fabric_fl import aggregation
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.cli import main
 from fabric_fl.coordinator import watch
 from fabric_fl.ledger import FLLedger
@@ -160,7 +161,7 @@ def test_creating_a_task_publishes_its_model_and_locks_its_budget(call, created,
 def test_creating_the_same_task_again_changes_nothing(call, created, task_file):
     assert call("task", "create", task_file).stdout == (
         f"Task task-1 is open for {ONE}, {TWO}, {THREE}. "
-        "In this task, updates are plain: the trainers can read each of them, never the data. "
+        f"In this task, updates are plain: {WHO_READS_PLAIN}. "
         "The trainers check it: any two of these three together can commit a wrong model.\n"
     )
     assert created["Org1MSP"].balance("Org1MSP") == 10
@@ -214,8 +215,7 @@ def test_a_task_is_shown_in_sentences(call, created):
     assert call("task", "show", "task-1").stdout.splitlines() == [
         "task-1 is created: 0 of 1 models are committed, round 1 is open.",
         "It waits for Hospital 1 (Org1MSP), Hospital 2 (Org2MSP) and Hospital 3 (Org3MSP) to train.",
-        "Its updates are plain: Hospital 1 (Org1MSP), Hospital 2 (Org2MSP), Hospital 3 (Org3MSP) can read each of "
-        "them, never the data.",
+        f"Its updates are plain: {WHO_READS_PLAIN}.",
         "Hospital 1 (Org1MSP), Hospital 2 (Org2MSP), Hospital 3 (Org3MSP) check it: any two of these three together "
         "can commit a wrong model.",
         "",
@@ -385,7 +385,7 @@ def test_plain_option_creates_an_unmasked_task_from_a_masked_file(call, clients,
     masked = call("task", "create", task_file).stdout
     assert "members read only sums over the trainers" in masked
     task_file.write_text(task_file.read_text().replace("id: task-1", "id: task-2"))
-    assert "the trainers can read each of them" in call("task", "create", "--plain", task_file).stdout
+    assert WHO_READS_PLAIN in call("task", "create", "--plain", task_file).stdout
     assert clients["Org1MSP"].task("task-2").masking is None
 
 

@@ -11,6 +11,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, task_specification
 from test_masked_participation import MASKED, AwayError, gone_after_joining
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.aggregation import MaskingError
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.blobs import BlobStore
@@ -108,7 +109,7 @@ def test_masking_notices_name_readers_awaited_members_and_a_dominant_weight(join
     ledger = joined.ledgers["Org1MSP"]
     status = ledger.status(TASK)
     assert "members read only sums over Org1MSP, Org2MSP, Org3MSP" in privacy(status.task)
-    assert "can read each of them" in privacy(dataclasses.replace(status.task, masking=None))
+    assert WHO_READS_PLAIN in privacy(dataclasses.replace(status.task, masking=None))
     assert awaited(status.round, ()) is None
     told = "waits for Org3MSP, without whom Org1MSP, Org2MSP cannot be summed"
     assert awaited(status.round, ("Org1MSP", "Org2MSP")) == told
@@ -227,7 +228,7 @@ def test_masked_only_participant_rejects_a_plain_task(consortium: Consortium) ->
     consortium.create_task()
     me = consortium.participant("Org1MSP")
     me._member.masked_only = True
-    with me, pytest.raises(FabricFLError, match=r"FL-TASK-UNMASKED: .*Org1MSP, Org2MSP, Org3MSP would read each"):
+    with me, pytest.raises(FabricFLError, match=f"FL-TASK-UNMASKED: .*{WHO_READS_PLAIN}"):
         me.run(TASK)
 
 
@@ -237,4 +238,4 @@ def test_a_member_is_told_who_reads_its_updates(joined: Consortium) -> None:
     assert told.startswith("your updates are masked: members read only the sum of those of Org1MSP, Org2MSP, Org3MSP")
     assert told.endswith("any two of these together can read what the third one sends")
     plain = readers(dataclasses.replace(task, masking=None), "Org1MSP")
-    assert plain.startswith("the validators Org1MSP, Org2MSP, Org3MSP read each of your updates")
+    assert plain.startswith(WHO_READS_PLAIN)

@@ -8,6 +8,7 @@ import pytest
 import scenes
 import specifications
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.ledger.masked_weights import MaskedTasks
@@ -39,7 +40,7 @@ THREE = "Org1MSP, Org2MSP, Org3MSP"
 @pytest.mark.parametrize(
     ("asked", "expected"),
     [
-        (task(masked=False), (f"the validators {THREE} read each of your updates; your data stays here",)),
+        (task(masked=False), (f"{WHO_READS_PLAIN}; your data stays here",)),
         (task(), (f"your updates are masked: members read only the sum of those of {THREE}", TWO)),
         (
             task("logistic"),

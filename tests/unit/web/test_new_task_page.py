@@ -14,6 +14,7 @@ from contract.contract_scenario import ORG1, ORG2, ORG3, ORGANISATIONS, TASK, Sc
 from mirrored import RecordedLedger
 from served_pages import ATTRIBUTES, ServedPages
 
+from fabric_fl._plain_updates import WHO_READS_PLAIN
 from fabric_fl.aggregation import decode_model, write
 from fabric_fl.coordinator import read_task_file
 from fabric_fl.data import DataSpec, read_schema
@@ -127,7 +128,7 @@ def test_form_masks_updates_by_default(pages):
         pages, masks="asked", groups="1", min_updates="3", scoring="standing"
     )
     unticked = verdict(pages, masks="asked", scoring="standing")
-    assert "Validators can read each update, but not the records." in unticked
+    assert WHO_READS_PLAIN.capitalize() in unticked
     assert "FL-TASK-MASKING" in verdict(pages, masks="asked", groups="1", trainers=[ORG1, ORG2], k="2", min_updates="2")
 
 
@@ -161,12 +162,12 @@ def test_one_choice_decides_between_masks_and_scores_and_the_form_has_the_notice
         )  # Pages omit MSP IDs, and capitalise.
     assert "choose “Pay by contribution”" in masked
     assert "tick them under “They check and score”" in masked
-    assert "is not masked: its validators can read" in scored
+    assert f"is not masked: {WHO_READS_PLAIN}" in scored
     assert "masking" not in masked + scored
     assert "All trainers will be paid equally" in masked
     assert ignored == masked
     assert "FL-TASK-MASKING" in grouped  # Two groups need six trainers.
-    assert "Validators can read each update" in scored
+    assert WHO_READS_PLAIN.capitalize() in scored
     assert "paid equally" not in scored
 
 

@@ -155,7 +155,7 @@ def test_a_store_waits_for_a_peer_that_is_behind_and_follows_a_ledger_that_goes_
     wait_for(lambda: statuses(store) == [200, 200, 403, 200], SOON_S, 0.2)
 
 
-def test_those_who_can_fetch_a_plain_update_are_those_whom_users_are_told(stack, tmp_path, caplog):
+def test_exactly_the_stated_readers_can_fetch_a_plain_update(stack, tmp_path, caplog):
     kinds = ("validator", "trainer", "member outside the task", "former member", "guest", "named reader", "outsider")
     meanings = {
         "validators": {"validator"},
@@ -179,8 +179,8 @@ def test_those_who_can_fetch_a_plain_update_are_those_whom_users_are_told(stack,
 
     answers = [store.ask(name, "GET", f"/{update.digest}")[0] for name in network.names]
 
-    told = set().union(*(meanings[words] for words in PLAIN_READERS.split(" and ")))
-    assert answers == [200 if kind in told else 403 for kind in kinds]
+    stated = set().union(*(meanings[words] for words in PLAIN_READERS.split(" and ")))
+    assert answers == [200 if kind in stated else 403 for kind in kinds]
     task = ledgers[0].task("plain")
     approval = dict(statement(task, "Org2MSP", {}, None).learn)[OTHERS]
     for text in (caplog.text, *who_reads(task), *who_reads(task, "Org2MSP"), approval):

@@ -191,6 +191,10 @@ def test_the_ranks_share_the_seed_of_the_job_but_draw_other_numbers(ranks):
     assert second["drawn"][0] != second["drawn"][1] == second["drawn"][2]  # Round 2 was left, and repeated.
 
 
+def test_a_job_warns_of_torchruns_port(ranks):
+    assert "FL-WARN-OPEN-PORT" in ranks[1]
+
+
 def test_ranks_that_train_separate_models_get_one_warning(north, ranks):
     assert ranks[1].count("only those of rank 0 are sent") == 1
     assert north.latest("apart").tensors.arrays()[0].item() == 2

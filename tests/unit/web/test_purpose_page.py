@@ -10,6 +10,7 @@ from contract.contract_scenario import ORG1, ORG2, ORG3, ORG4, Scenario
 from mirrored import RecordedLedger
 from served_pages import ATTRIBUTES, ServedPages
 
+from fabric_fl._plain_updates import PLAIN_READERS
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.reporting.purpose import PurposeReport, purpose_report
 from fl_chaincode.caller import Caller
@@ -80,6 +81,7 @@ def test_purpose_page_shows_budgets_and_updates_that_tasks_expose_together(
     assert "Who learns what of the data for credit" in told
     assert "Nobody can work out a single update that is masked" in told
     assert "0.47 of 3" in told
+    assert told.count(f">{PLAIN_READERS}</td>") == 2
     assert '<a href="/purposes/credit">' in pages.ask("GET", "/participants").text
     assert pages.ask("GET", "/purposes/unheard-of").status == 404
     scenario.create(id="smaller", min_updates=3, **MASKED)

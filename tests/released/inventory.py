@@ -116,6 +116,8 @@ def described_class(kind: type, mentioned: dict[type, None]) -> dict:
 
 
 def parameters(function: object, mentioned: dict[type, None]) -> list[dict]:
+    if typing.get_origin(function):  # Only some versions of Python 3.11 give an alias of a type a signature.
+        return []
     try:
         signature = inspect.signature(function)
     except (TypeError, ValueError):

@@ -48,8 +48,9 @@ def _check_json(check: Check) -> dict[str, object]:
 
 def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
     from fabric_fl.network.directory import Home
-    from fabric_fl.network.doctor import examine, examine_channel
+    from fabric_fl.network.doctor import Check, examine, examine_channel
     from fabric_fl.network.doctor.ended_tasks import largest_tasks
+    from fabric_fl.network.doctor.service import profile_if_remote
     from fabric_fl.network.plan import load
 
     source = click.get_current_context().get_parameter_source
@@ -59,8 +60,13 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
             yield from largest_tasks([profile])
             return
         home = around.root
-    yield from examine(home)
     place = Home.at(home)
+    if (mounted := profile_if_remote(place, load(place))) is None:
+        yield from examine(home)
+    else:
+        note = "The network runs on another machine. Run `fabric-fl network` commands only there."
+        yield Check("this folder", (), notes=(note,))
+        yield from examine_channel(mounted)
     yield from largest_tasks(place.organisation(member.name) for member in load(place).members)
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 import json
 import logging
 import statistics
+from operator import itemgetter
 from pathlib import Path
 from typing import Any
 
@@ -190,10 +191,9 @@ class DeviceTrainer:
         """
         ready = self._collector.register.ready()
         for other in sorted(self._folder.glob(f"*/{self._path.name}")):
-            terms = other.with_suffix(".json").read_text(encoding="utf-8")
-            then = json.loads(terms)
-            now = {name: min(examples, then["most"]) for name, examples in ready.items()}
-            if len({name for name, _ in now.items() ^ then["shares"].items()}) < self._collector.least:
+            most, shares = read_json(other.with_suffix(".json"), itemgetter("most", "shares"))
+            now = {name: min(examples, most) for name, examples in ready.items()}
+            if len({name for name, _ in now.items() ^ shares.items()}) < self._collector.least:
                 warn(
                     logger,
                     "FL-WARN-REUSED-UPDATE",
@@ -202,7 +202,7 @@ class DeviceTrainer:
                     other.parent.name,
                 )
                 self._path.parent.mkdir(mode=0o700, exist_ok=True)
-                write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
+                write_json(self._path.with_suffix(".json"), {"most": most, "shares": shares}, durable=True)
                 write_atomically(self._path, other.read_bytes(), mode=PRIVATE, durable=True)
                 return True
         return False
@@ -234,8 +234,7 @@ class DeviceTrainer:
         mean = ended.sums.mean()
         mean *= 2.0**-USUAL_F
         content = np.concatenate([[sum(ended.shares.values())], mean]).astype("<f8", copy=False)
-        terms = json.dumps({"most": ended.weight_cap, "shares": ended.shares})
-        write_atomically(self._path.with_suffix(".json"), terms, mode=PRIVATE, durable=True)
+        write_json(self._path.with_suffix(".json"), {"most": ended.weight_cap, "shares": ended.shares}, durable=True)
         write_atomically(self._path, content.tobytes(), mode=PRIVATE, durable=True)
         means = [path for path in self._path.parent.iterdir() if not path.suffix and path.name[0] != "."]
         for path in sorted(means, key=lambda path: path.stat().st_mtime_ns)[:-_KEPT_ROUNDS]:

@@ -17,7 +17,7 @@ from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.jobs.data_identity import DataIdentity
 from fabric_fl.jobs.dismissal import Dismissal, Suspensions
 from fabric_fl.jobs.journal import Journal
-from fabric_fl.jobs.own_problems import OwnProblems
+from fabric_fl.jobs.own_problems.watch import OwnProblems
 from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 from fabric_fl.jobs.problem_notices import ProblemWatches
 from fabric_fl.jobs.retry import LedgerOutage

@@ -15,7 +15,7 @@ from fabric_fl._store_urls import GUEST_URL
 from fabric_fl.blobs import BlobMissingError, BlobRefusedError, BlobStore, BlobStoreError
 from fabric_fl.blobs.drivers import driver_of
 from fabric_fl.blobs.store import SERVER_OPTIONS
-from fabric_fl.jobs.served_check import UNSERVED_REMEDY, ServedCheck
+from fabric_fl.jobs.own_problems.served_check import UNSERVED_REMEDY, ServedCheck
 from fabric_fl.jobs.store_access import StoreAccess
 from fabric_fl.jobs.stores import NamedStores, own_store, store_of
 from fabric_fl.network.directory import Home, shown

@@ -13,8 +13,8 @@ import pytest
 from network_in_memory import NAMES, network_in_memory
 
 import fabric_fl as fl
-from fabric_fl.jobs.exposed_keys import exposed_keys
 from fabric_fl.jobs.lock import is_job_running
+from fabric_fl.jobs.own_problems.exposed_keys import exposed_keys
 from fabric_fl.jobs.roles.validator import ValidatorRole
 from fabric_fl.network.directory import Home
 from hlf.profile import ParticipantFile

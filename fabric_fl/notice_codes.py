@@ -183,6 +183,8 @@ MEANINGS = {
     "until the task has ended.",
     "FL-WARN-REPLACED-WEIGHTS": "Your `fit` does not start from the committed weights, usually because it resumes from "
     "a checkpoint. Your organisation then trains alone, and the common model suffers: see `fabric-fl docs recipes`.",
+    "FL-WARN-UNDELIVERED": "The validators cannot get your update from this job, as when its folder is a copy: see "
+    "`fabric-fl docs cluster`.",
     "FL-WARN-SHORTENED": "The task's limits have removed most of your update in round after round, so the model may "
     "have learnt little.",
     "FL-WARN-LOST-STATE": "Your organisation lacks state from an earlier round, such as its own layers or its "

@@ -64,7 +64,7 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
     if (mounted := profile_if_remote(place, load(place))) is None:
         yield from examine(home)
     else:
-        note = "The network runs on another machine. Run `fabric-fl network` commands only there."
+        note = "The network runs on another machine. Start and stop it only there."
         yield Check("this folder", (), notes=(note,))
         yield from examine_channel(mounted)
     yield from largest_tasks(place.organisation(member.name) for member in load(place).members)

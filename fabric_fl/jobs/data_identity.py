@@ -17,7 +17,7 @@ class DataIdentity:
     """What identifies a trainer's data.
 
     Files are hashed when the organisation begins to use the trainer, because they can be replaced. Arrays and
-    DataFrames take longer, and are hashed only when there is something to compare them with.
+    DataFrames take longer, so a starting job hashes them only if a declaration has their size.
 
     Attributes:
         sources: The data as the user gave them.
@@ -44,14 +44,12 @@ class DataIdentity:
             _ = self.holdout_digests
         return True
 
-    def may_match(self, declarations: Iterable[Declaration]) -> bool:
-        """Return False if their size shows, without hashing, that no declaration is of the training data."""
-        data = self.sources.data
-        if _is_path(data):
-            return True
-        features = data[0] if isinstance(data, tuple | list) and data else data
-        shape = getattr(features, "shape", None)
-        return not shape or any(each.num_examples == shape[0] for each in declarations)
+    def hash_if_size_is_declared(self, declarations: Iterable[Declaration]) -> bool:
+        """Hash the data that may be those of a declaration; return whether the training data may."""
+        sizes = {each.num_examples for each in declarations}
+        if _may_have_size(self.sources.holdout, sizes):
+            _ = self.holdout_digests
+        return _may_have_size(self.sources.data, sizes) and bool(self.data_digests)
 
     @cached_property
     def data_digests(self) -> tuple[str, ...]:
@@ -66,3 +64,9 @@ class DataIdentity:
 
 def _is_path(data: object) -> bool:
     return isinstance(data, str | PathLike)
+
+
+def _may_have_size(data: object, sizes: set[int]) -> bool:
+    features = data[0] if isinstance(data, tuple | list) and data else data
+    shape = (len(features),) if isinstance(features, list) else getattr(features, "shape", None)
+    return not isinstance(shape, tuple) or not shape or shape[0] in sizes

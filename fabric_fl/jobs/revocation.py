@@ -39,7 +39,8 @@ class RevocationCheck:
         context, purpose = self._context, self._context.task.purpose
         if not self._has_data:
             return
-        self._identity.hash_files_if_declared()
+        if self._identity.hash_files_if_declared():  # The program may later change its arrays in place.
+            self._identity.hash_if_size_is_declared(self._declarations(""))
         if purpose is not None and purpose not in self._identity.assumed:
             newest = context.ledger.newest_declaration(context.msp_id, purpose)
             self._identity.assumed[purpose] = () if newest is None or newest.revoked else (newest.digest,)
@@ -81,7 +82,7 @@ class RevocationCheck:
         identity = self._identity
         if not kind_of(self._context.task.model.kind).results or self._file.exists():
             return
-        if identity.hash_files_if_declared() and identity.may_match(self._declarations("")):
+        if identity.hash_files_if_declared() and identity.hash_if_size_is_declared(self._declarations("")):
             write_json(self._file, identity.data_digests, durable=True)
 
     def _first_digests(self) -> list[str]:

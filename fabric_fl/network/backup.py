@@ -110,7 +110,7 @@ class Backup:
 
     def is_of(self, home: Home) -> bool:
         """Return whether a folder, which may be damaged, shares a root certificate or a key of this site's own."""
-        patterns = ("*/msp/cacerts/*", "*/msp/keystore/*")
+        patterns = ("*/msp/cacerts/*", "*/msp/keystore/*", "*/*/msp/keystore/*")  # also of administrators and nodes
         names = (name for pattern in patterns for name in names_in(pattern, self.home.root))
         return any(is_same_content(home.root / name, self.home.root / name) for name in names)
 

@@ -13,7 +13,9 @@ from fabric_fl.network.backup import ACCEPT_DAMAGE, Backup, file_digest
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import BackupError
 from fabric_fl.network.later_decisions import is_decision
+from fabric_fl.network.later_history import is_history
 from hlf.mspdir import make_private
+from hlf.osutil.portability import set_mode
 
 _BLOB = "[0-9a-f]" * 64
 _LEDGERS = ("network/fabric/*/data", "network/devnet/ledger.*")
@@ -70,15 +72,16 @@ class Damage:
             return [name for name in names if Path(parent, name) in damaged]
 
         make_private(folder)
+        self._copy_intact_versions(folder)
         shutil.copytree(source, folder, symlinks=True, ignore=damaged_among, dirs_exist_ok=True)
+        for top in (folder, folder / self.backup.home.root.name):  # A share with fixed modes has made them readable.
+            set_mode(top, 0o700)
         if not self.is_checked:
             yield (
                 "This backup has no list of its files that can be read, so they cannot be checked. Unless a release "
                 "before 0.7.0 made it, it may be incomplete."
             )
             return
-        for name in self.repairable:
-            _copy(self._present(name), folder / name)
         is_same_site = self.backup.is_of(self.home)
         later = [name for name in self.others if is_same_site and self._has_other_version(name)]
         for name in later:
@@ -86,7 +89,7 @@ class Damage:
         lost = sorted({*self.others} - {*later})
         for name in lost:
             # A record that protects privacy must stop the job that reads it. Without the file, that job would go on.
-            if is_decision(Path(name)):
+            if is_decision(Path(name)) or is_history(Path(name)):
                 make_private((folder / name).parent)
                 (folder / name).touch()
             with suppress(OSError):
@@ -99,6 +102,16 @@ class Damage:
         ):
             if names:
                 yield f"These damaged files of the backup {outcome}: {some_names(names)}."
+
+    def _copy_intact_versions(self, folder: Path) -> None:
+        digests = self.backup.digests()
+        for name in self.repairable:
+            _copy(self._present(name), folder / name)
+            if file_digest(folder / name) != digests[name]:  # The network still runs.
+                raise BackupError(
+                    f"{self._present(name)} has just changed, and cannot replace the backup's damaged copy",
+                    remedy="Nothing was stopped or replaced. Run the command again.",
+                )
 
     def _present(self, name: str) -> Path:
         """Return where the site now has a file of the backup."""

@@ -12,11 +12,17 @@ from collections.abc import Iterator
 from operator import itemgetter
 from pathlib import Path
 
-from fabric_fl.jobs.approval_policy import APPROVALS_FOLDER, DECISIONS, decision_files, next_decision_file
+from fabric_fl.jobs.approval_policy import (
+    APPROVALS_FOLDER,
+    DECISIONS,
+    decision_files,
+    is_intact_decision,
+    next_decision_file,
+)
 from fabric_fl.network.backup import is_same_content, names_in
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
-from hlf.osutil.json_files import read_cache, write_json
+from hlf.osutil.json_files import read_cache, read_json, write_json
 
 _TABLES = "desk/files"
 _DELETED_TABLES = "desk/deleted-tables"
@@ -36,13 +42,12 @@ def keep_refusals(newer: Path, restored: Path) -> Iterator[Path]:
         backed_up = {file.name: file.read_bytes() for file in decision_files(restored / task)}
         known = Counter(backed_up.values())
         for file in decision_files(newer / task):
-            decision = read_cache(file, itemgetter("what", "asked"), None)
-            if decision is None:
+            if not is_intact_decision(file):
                 yield file
                 if file.name not in backed_up:  # It may be a withdrawal, so it must go on stopping the task's job.
                     _add_decision(restored / task, b"")
                 continue
-            what, request = decision
+            what, request = read_json(file, itemgetter("what", "asked"))
             content = file.read_bytes()
             known[content] -= 1
             if what != "approved" and known[content] < 0:

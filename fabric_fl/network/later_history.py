@@ -16,6 +16,7 @@ from fabric_fl.learning.columns.own_totals import read_totals
 from fabric_fl.learning.datasets.holdout import read_dividing_rule, read_held_out_hashes
 from fabric_fl.learning.disclosure.history_merge import is_copy_current, merge_erasures
 from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, load_past_analysis, stored_records_digest
+from fabric_fl.learning.disclosure.populations import overlapping_pairs
 from fabric_fl.learning.privacy.keys import DECLARING_KEY, read_key
 from fabric_fl.network.backup import TABLE_COPIES, is_same_content, names_in
 from hlf.mspdir import make_private
@@ -33,10 +34,6 @@ def _written_once(read: Callable[[Path], object]) -> _Reader:
     return entries
 
 
-def _answered_pairs(file: Path) -> list[tuple[str, str]]:
-    return read_json(file, lambda answers: [(own, other) for own, others in answers.items() for other in others])
-
-
 _HISTORY_KEY = "studies/key"
 _ANALYSES = "studies/*/[0-9]*.npz"
 _HASHED: dict[str, _Reader] = {
@@ -49,7 +46,7 @@ _HISTORY: dict[str, _Reader] = {
     **_HASHED,
     DECLARING_KEY: _written_once(read_key),
     f"studies/{'[0-9a-f]' * 64}.json": _written_once(stored_records_digest),
-    "studies/populations.json": _answered_pairs,
+    "studies/populations.json": overlapping_pairs,
     "counts/*.json": _written_once(lambda file: read_json(file, sum)),
     "*/totals.json": _written_once(read_totals),
     "*/data-digests.json": _written_once(lambda file: read_json(file, json_strings)),
@@ -58,6 +55,11 @@ _HISTORY: dict[str, _Reader] = {
     ".equal-records-*": lambda file: read_held_out_hashes(file).tolist(),
 }
 """The files of a private folder that say which records were used, and which were held out."""
+
+
+def is_history(file: Path) -> bool:
+    """Return whether a path is that of a record of which data were used or held out."""
+    return any(map(file.match, _HISTORY))
 
 
 def keep_history(newer: Path, restored: Path) -> Iterator[Path]:

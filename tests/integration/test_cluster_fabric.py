@@ -87,7 +87,7 @@ def test_every_model_has_the_nodes_update_although_its_job_is_killed(node, shell
     printed = node.run(f"bash job.sh {task}")
 
     assert f"Model {ROUNDS}" in printed.out
-    assert "FL-WARN-STORE" not in printed.errors
+    assert "FL-WARN-UNDELIVERED" not in printed.errors
     models = json.loads(shells["East"].run(f"fabric-fl models list {task} --json").out)
     assert [len(model["included"]) for model in models[1:]] == [3] * ROUNDS
     shells["South"].run(f"fabric-fl audit export {task} --out {task}.tar; fabric-fl audit verify {task}.tar")

@@ -6,6 +6,7 @@ approval and deleted a table. CI draws one damage for each kind, and runs the jo
 
 import copy
 import errno
+import json
 import os
 import random
 import re
@@ -166,8 +167,8 @@ def require_restored(original, lost=None):
 @pytest.mark.soak
 def test_no_command_or_job_ends_in_a_bare_exception(original, tmp_path):
     damages = drawn_damages(original[0] / PROFILE)
-    read_by_jobs = [each for each in damages if each[0].parts[0] == "private"]
-    with_jobs = damages if SOAKING else random.Random(0).sample(read_by_jobs, 3)
+    read_by_jobs = [each for each in damages if each[0].parts[0] in ("private", "desk", "blobs")]
+    with_jobs = read_by_jobs if SOAKING else random.Random(0).sample(read_by_jobs, 3)
     for name, damage in damages:
         print(name, damage)
         jobs = JOBS if (name, damage) in with_jobs else ()
@@ -261,8 +262,10 @@ def test_after_the_loss_of_the_disk_a_damaged_blob_is_left_out_and_a_lost_decisi
 
     shutil.rmtree(HOME)
     next(COPY.glob("org1/desk/approvals/*/000001.json")).unlink()
+    (COPY / "org1/private/.holdouts").unlink()
     assert restore().exit_code == 1
     assert re.search("still damaged.*000001.json", restore("--accept-damage").output)
+    assert (PROFILE / "private/.holdouts").read_bytes() == b""
     with pytest.raises(fl.FabricFLError, match=r"000001\.json"):
         Approvals(Workspace(PROFILE)).require_no_refusal(site.approved)
 
@@ -307,3 +310,27 @@ def test_a_withdrawal_counts_although_earlier_ones_are_lost_and_the_share_has_no
     site.command("approval", "withdraw", site.approved, "--by", "The approver", "--why", "No consent")
 
     assert Approvals(Workspace(PROFILE)).refusal(site.approved).why == "No consent"
+
+
+def test_a_restore_takes_neither_a_laxer_answer_nor_a_decision_with_one_wrong_letter(site):
+    answers = PROFILE / "private/studies/populations.json"
+    answers.write_text(json.dumps({"heart": {"lungs": {"answer": "yes", "found": False}}}))
+    site.back_up()
+    answers.write_text(answers.read_text().replace("yes", "no"))
+    (withdrawal,) = PROFILE.glob("desk/approvals/*/000002.json")
+    withdrawal.write_text(withdrawal.read_text().replace('"basis"', '"basit"'))
+
+    said = restore().output
+
+    assert re.search("000002.json.*populations.json", said)
+    assert contents(COPY).items() <= contents(HOME).items()
+
+
+def test_later_decisions_outlast_the_loss_of_the_identity_and_a_shares_modes_are_not_restored(site, original):
+    shutil.rmtree(PROFILE / "msp")
+    COPY.chmod(0o777)
+
+    restore()
+
+    require_restored(original)
+    assert HOME.stat().st_mode & 0o777 == 0o700

@@ -123,7 +123,7 @@ def test_a_job_on_a_copy_is_warned_and_its_result_has_the_cause(served, server):
 
     result, warnings = train(served, "copied", copy, rounds=1, patience_s=4)
 
-    assert [each.code for each in warnings] == ["FL-WARN-STORE"]
+    assert [each.code for each in warnings] == ["FL-WARN-UNDELIVERED"]
     (problem,) = (each for each in result.problems if each.kind == "undelivered")
     assert problem.members == ("South",)
     assert f"does not serve {copy}/blobs" in problem.finding

@@ -10,6 +10,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
+from approvals import STATEMENT
 from click.testing import CliRunner
 from standing import pids, run
 
@@ -19,6 +20,8 @@ from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
 from fabric_fl.network.site.programs import ServiceSettings
+from fabric_fl.workspace.approval_text import ApprovalDigests
+from fabric_fl.workspace.approvals import ON_PAPER, Approvals
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.table_store import TableStore
 
@@ -328,13 +331,15 @@ def test_an_older_backup_is_restored_with_later_refusals_and_erasures_and_its_ke
 
     desk, synced = Path(".network/org1/desk"), set()
     write(desk / "files/0123456789abcdef/table", "P7")
-    write(desk / "approvals/heart/000001.json", {"what": "approved", "asked": {}})
+    approvals = Approvals(Workspace(desk.parent))
+    request = approvals.create_request("heart", STATEMENT, ApprovalDigests("", "", ""), "The analyst")
+    approvals.approve("heart", request.digest, "The approver", ON_PAPER)
     call("backup", "backup")
     Path("backup/current/files.json").unlink()
     write(COPIED / "studies/earlier/00000001-ab.table", "P7")
     TableStore(Workspace(desk.parent)).delete("0123456789abcdef")
-    for number, what in enumerate(("approved", "taken back"), 2):
-        write(desk / f"approvals/heart/{number:06}.json", {"what": what, "asked": {}})
+    approvals.approve("heart", request.digest, "Another approver", ON_PAPER)
+    approvals.withdraw("heart", "The approver", ON_PAPER, "No consent")
     write(".network/org1/assignments.yaml", {})
     write(".network/org2/private/studies/earlier/00000001-ab.npz", "damaged")
     monkeypatch.setattr(os, "fsync", lambda descriptor: synced.add(os.fstat(descriptor).st_ino))

@@ -27,6 +27,7 @@ from fabric_fl.network.site import installation
 COMMAND = str(Path(sys.executable).with_name("fabric-fl"))
 NOT_RUN = {
     r".*network service .*--install": "installs a service on this machine, through sudo",
+    r"sbatch |.* ~/north": "needs a cluster's node",
     r"docker |FABRIC_RUNTIME=docker": "needs Docker",
     r"helm |kubectl ": "needs Kubernetes",
     r"(CORE_\S+ )?peer |.* --engine fabric": "needs Fabric's programs",

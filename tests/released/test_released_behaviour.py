@@ -14,7 +14,7 @@ ANNOUNCED = {
     "private/done/kept.json": "no longer writes `kept.json`",
     "private/done/horizon.json": "`expired.json` replaces `horizon.json`",
     "a log record's msg has its text: False": "has its text in `msg` again",
-    "passes over the data: 2": "hashes arrays and DataFrames only once you have revoked data",
+    "passes over the data: 2": "hashes arrays and DataFrames only if a declaration has their size",
 }
 """How each fact that is gone begins, with the words of upgrading.md that announce it."""
 

@@ -33,7 +33,7 @@ class OwnProblems:
     def report_unserved(self, problem: str, notify: Notify) -> None:
         """Warn that partners do not read this job's store, and keep that as the cause of lost updates."""
         self._unserved = problem
-        notify(Notice("FL-WARN-STORE", f"{capitalised(problem)}. {UNSERVED_REMEDY}"))
+        notify(Notice("FL-WARN-UNDELIVERED", f"{capitalised(problem)}. {UNSERVED_REMEDY}"))
 
     def before_training(self, task: Task, notify: Notify) -> None:
         """Check the state from which a job begins to train."""

@@ -35,7 +35,14 @@ _TOGETHER = (
 LOST_HOLDOUT_REMEDY = (
     "Restore it from a backup. If you delete it, later tasks may train on records that were held out, and the reverse."
 )
-_EARLIER_WORK = (".holdouts", "*/horizon.json", "*/masking.json", "*/*/update.json", "*/*/scores-*.json")
+_EARLIER_WORK = (
+    ".holdouts",
+    "*/horizon.json",
+    "*/expired.json",
+    "*/masking.json",
+    "*/*/update.json",
+    "*/*/scores-*.json",
+)
 """Files whose presence in a private folder shows that the organisation has used its data in a task."""
 
 

@@ -24,7 +24,7 @@ from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, 
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
-from hlf.osutil.json_files import json_object, read_cache, write_json
+from hlf.osutil.json_files import json_object, read_json, write_json
 
 if TYPE_CHECKING:
     from fabric_fl.tabular.local_table import OwnTable
@@ -304,8 +304,15 @@ def _answers_file(private: Path) -> Path:
 
 
 def _stored_answers(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
-    """Return the data manager's stored answers on whether two patient populations overlap, keyed by both IDs.
+    """Return the data manager's stored answers on whether two patient populations overlap, keyed by both IDs."""
+    remedy = "Restore it from a backup. If you delete it, say again which populations have the same patients."
+    return read_json(_answers_file(private), json_object, missing={}, remedy=remedy)
 
-    If the file is lost, the result is empty and the questions are asked again.
-    """
-    return read_cache(_answers_file(private), json_object, {})
+
+def overlapping_pairs(file: Path) -> list[tuple[str, str]]:
+    """Return the pairs of populations that may share patients, by a file of answers; or raise DamagedFileError."""
+
+    def pairs(answers: Mapping[str, Answers]) -> list[tuple[str, str]]:
+        return [(own, other) for own in answers for other, given in answers[own].items() if given["answer"] != _NO]
+
+    return read_json(file, pairs)

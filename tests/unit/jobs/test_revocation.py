@@ -196,3 +196,14 @@ def test_a_large_frame_has_the_digest_of_its_whole_text(me):
 
     key = bytes.fromhex((me.private / "declarations.key").read_text())
     assert digest == hmac.digest(key, frame.to_csv(index=False).encode(), "sha256").hex()
+
+
+def test_a_job_stops_although_its_frame_was_cleaned_in_place_and_declared_again(me):
+    me.declare("care", frame := pd.DataFrame(MARCH[0]))
+
+    def clean():
+        frame.drop(index=0, inplace=True)
+        replace_with_april(me, frame)
+
+    with pytest.raises(fl.FabricFLError, match=REVOKED):
+        train(me, frame, clean)

@@ -84,7 +84,7 @@ def test_a_restarted_job_publishes_what_its_store_lacks_without_a_warning(networ
         unread_update.unlink()
 
     assert network.train("masked", DATA, **CODE).model["w"].tolist() == [1, 1]
-    assert not [each for each in said if each.code == "FL-WARN-MISSED-ROUND"]
+    assert not [each for each in said if each.code == "FL-WARN-UNDELIVERED"]
 
 
 def test_a_job_without_its_earlier_folder_says_so_before_its_first_step(network, unread_update, said, monkeypatch):
@@ -95,7 +95,7 @@ def test_a_job_without_its_earlier_folder_says_so_before_its_first_step(network,
 
     network["South"].train("masked", "own", stop=stop, **CODE)
 
-    assert {"FL-WARN-MISSED-ROUND", "FL-WARN-LOST-KEY"} <= {each.code for each in said}
+    assert {"FL-WARN-UNDELIVERED", "FL-WARN-LOST-KEY"} <= {each.code for each in said}
 
 
 @pytest.mark.parametrize("key", ["msp/keystore/priv_sk", "private/studies/key"])

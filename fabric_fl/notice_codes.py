@@ -118,6 +118,8 @@ MEANINGS = {
     "held-out records.",
     "FL-WARN-NO-EFFECT": "An option or setting does not apply to this kind of training, and is ignored.",
     "FL-WARN-OWN-OPTIMIZER": "With your own code, the task's optimizer applies only if your `fit` reads it from `job`.",
+    "FL-WARN-KERAS-FIT": "Keras's `fit` trains in place of the built-in training. If the task cannot describe the "
+    "model, every organisation needs the model's code.",
     "FL-WARN-CALLBACKS": "Each round is a new call of Keras's `fit`, so a callback cannot end the task.",
     "FL-WARN-LOSS": "The model's last layer does not suit its loss, so it learns slowly or not at all.",
     "FL-WARN-JOB-DATA": "Your `fit` does not read `job.data`, so it may train on held-out records, or on the same ones "
@@ -129,12 +131,14 @@ MEANINGS = {
     "optimizer has them.",
     "FL-WARN-NOT-SENT": "These arrays are not part of your update, so the common model does not get them.",
     "FL-WARN-DIFFERENT-ARRAYS": "An array that is not trained differs between your model and the task's.",
+    "FL-WARN-DIFFERENT-LAYERS": "Your Keras model's layers have other settings than the creator's, such as bins or "
+    "scales. All organisations must prepare their data alike.",
     "FL-WARN-WEIGHT-NAMES": "Your weights are matched with the task's by position, because some names differ. That is "
     "harmless if your layers are only numbered differently.",
     "FL-WARN-LAYER-MODE": "A PyTorch layer may be in another mode than you intend, which matters for dropout and batch "
     "normalisation.",
-    "FL-WARN-OPTIMIZER-STATE": "The state of your optimizer or schedule is averaged, or would be lost in a restart: "
-    "see `fabric-fl docs own-code-rules`.",
+    "FL-WARN-OPTIMIZER-STATE": "The state of your optimizer or schedule is averaged or shared, or would be lost in "
+    "a restart: see `fabric-fl docs own-code-rules`.",
     "FL-WARN-RANKS": "The processes of your distributed job do not train one model together.",
     "FL-WARN-KERAS-VERSION": "A task's description follows Keras 2.14, in which this model differs or cannot be built. "
     "`weights_of(model)` lets your own Keras train it.",
@@ -172,7 +176,7 @@ MEANINGS = {
     "FL-WARN-MISFIT": "The model is far worse on one member's held-out records. Other units, columns or codes of "
     "labels cause that, but so can unusual data or a few outliers.",
     "FL-WARN-DATA-DIFFER": "A member's own update fits its records far better than the others' do. That is normal if "
-    "its records really differ; otherwise, compare units, columns and the codes of labels.",
+    "its records really differ; otherwise, compare units, columns, codes of labels, and vocabularies from `adapt`.",
     "FL-WARN-WORSE-THAN-BEST": "The task's last model has a clearly higher loss than its best one, because of "
     "overfitting, a high learning rate or a harmful update. `me.best(task)` fetches the best one.",
     "FL-WARN-MEDIAN-OF-TWO": "The median of two updates, or of two masking groups, is their mean, and does not stop a "

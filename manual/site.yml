@@ -60,6 +60,7 @@ nav:
       - train/models.md
       - train/tasks.md
       - train/study.md
+      - train/text.md
       - train/early-stopping.md
       - train/non-iid.md
       - train/gpus.md

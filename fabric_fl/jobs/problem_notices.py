@@ -16,7 +16,8 @@ from fl_chaincode.records import Head, Task
 
 _CHECK_TRAINING = "Check its learning rate and the units of its data, although unusual data can look the same."
 _CHECK_DATA = (
-    "Compare its units, columns and codes of labels with the others', although unusual data can look the same."
+    "Compare its units, columns, codes of labels and any vocabulary from `adapt` with the others', "
+    "although unusual data can look the same."
 )
 _BRIEF_ADVICE = {
     "left-out": _CHECK_TRAINING,

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from fabric_fl.learning.own_code.site import Site
 
 _REMEDY = "Write the file with numpy.savez(file, x=features, y=labels)."
+_KERAS_HINT = "For a Keras model, add `model=model`: Keras's `fit` then trains it, with this option."
 
 
 def trainer_for_task(
@@ -41,6 +42,18 @@ def trainer_for_task(
     """
     if own_code := kind_of(task.model.kind).own_code:
         return own_code(task, site(), data, holdout, options)
+    if (
+        task.model.kind == "keras"
+        and options.get("model") is not None
+        and options.keys().isdisjoint({"fit", "evaluate", "client"})
+    ):
+        from fabric_fl.learning.own_code import described_keras
+
+        options = described_keras.without_defaults(options)
+        model = described_keras.compared_model(task, options.pop("model"))
+        if data is not None and described_keras.need_for_keras_fit(data, holdout, options):
+            data, holdout = load_npz(data), load_npz(holdout, held_out=True)
+            return described_keras.DescribedKerasTrainer(task, site(), data, holdout, model, **options)
     if data is None and "client" not in options:
         if holdout is not None or options:
             raise DataError("a holdout or an option was given, but no data", code="FL-DATA-EMPTY", remedy="Add data.")
@@ -101,5 +114,6 @@ def _require_known_options(trainers: Sequence[Callable[..., Trainer]], options: 
             f"{trainers[0].__name__} has no option {unknown[0]}",
             remedy=f"Its options are: {', '.join(known) or 'none'}. Rounds, epochs, batch size and optimizer are "
             "arguments of `create_task`, because all organisations train alike."
-            + (f"\n{OWN_CODE_HINT}" if unknown[0] in ("model", "fit", "evaluate", "client", "examples") else ""),
+            + (f"\n{OWN_CODE_HINT}" if unknown[0] in ("model", "fit", "evaluate", "client", "examples") else "")
+            + (f"\n{_KERAS_HINT}" if unknown[0] in ("callbacks", "validation_data", "shuffle", "verbose") else ""),
         )

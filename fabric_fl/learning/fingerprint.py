@@ -62,6 +62,12 @@ def fixed_numbers(shape: tuple[int, ...], place: int) -> Array:
     return np.resize(np.roll(_repeating_numbers(), -101 * place), shape)
 
 
+def disturbed(weights: Array) -> Array:
+    """Return weights with fixed noise, so that a layer which begins at zero hides no difference between two models."""
+    scale = np.abs(weights).max(initial=0) or 1
+    return np.asarray(weights + scale / 10 * fixed_numbers(weights.shape, 1), weights.dtype)
+
+
 @cache
 def _repeating_numbers() -> Array:
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 
 from fabric_fl.errors import FabricFLError
@@ -16,13 +16,13 @@ A compiled Keras model needs neither `fit` nor `evaluate`."""
 
 
 @contextmanager
-def offering_own_code(hint: Callable[[], str] = lambda: OWN_CODE_HINT) -> Iterator[None]:
-    """Add a hint to errors in the `with` block that a `ModelError` caused, or that end with the general hint."""
+def offering_own_code() -> Iterator[None]:
+    """Add the hint to errors in the `with` block that a `ModelError` caused."""
     try:
         yield
     except FabricFLError as error:
-        if _is_caused_by_model_error(error) or error.remedy.endswith(OWN_CODE_HINT):
-            add_hint(error, hint())
+        if _is_caused_by_model_error(error) and not error.remedy.endswith(OWN_CODE_HINT):
+            add_hint(error, OWN_CODE_HINT)
         raise
 
 

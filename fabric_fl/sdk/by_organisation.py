@@ -16,7 +16,11 @@ logger = logging.getLogger(__name__)
 
 
 def options_by_organisation(
-    options: Mapping[str, Any], trainers: Sequence[str], others: Sequence[str], name_of: Callable[[str], str]
+    options: Mapping[str, Any],
+    trainers: Sequence[str],
+    others: Sequence[str],
+    name_of: Callable[[str], str],
+    data: Mapping[str, Any],
 ) -> dict[str, dict[str, Any]]:
     """Return each organisation's options. Each gets a copy of a model that would be trained in place.
 
@@ -25,6 +29,7 @@ def options_by_organisation(
         trainers: Names of the organisations that train. A dict by organisation must name all of them.
         others: Names of the organisations that only validate, and have data or held-out data.
         name_of: Returns an organisation's name for its name or MSP ID, or raises `UnknownNameError`.
+        data: Each organisation's data, on which its copy of the model is compared with the original.
 
     Raises:
         OptionError: Only some keys of a dict are organisations, a trainer is missing, or several trainers would share
@@ -44,7 +49,7 @@ def options_by_organisation(
         for name, item in named.items():
             if item is not None:
                 own.setdefault(name, {})[option] = (
-                    _own_model(item, options) if option == "model" and is_shared else item
+                    _own_model(item, options, data.get(name)) if option == "model" and is_shared else item
                 )
     return own
 
@@ -135,8 +140,8 @@ def _warning_of_equal_data(fit: Callable[[Any, Any], object]) -> Callable[[Any, 
     return checked
 
 
-def _own_model(model: Any, options: Mapping[str, Any]) -> Any:
+def _own_model(model: Any, options: Mapping[str, Any], data: Any) -> Any:
     from fabric_fl.learning.own_code.compiled_trainer import uses_keras_fit
-    from fabric_fl.learning.own_code.models import copy_of
+    from fabric_fl.learning.own_code.copies import copy_of
 
-    return model if uses_keras_fit({**options, "model": model}) else copy_of(model)
+    return model if uses_keras_fit({**options, "model": model}) else copy_of(model, data)

@@ -12,6 +12,7 @@ from typing import Any
 
 from fabric_fl.blobs.errors import BlobMissingError, BlobUnavailableError
 from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.own_code.loaded_model import LoadedModel
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.notices import warn
@@ -36,10 +37,14 @@ class CommittedRound:
     metrics: Mapping[str, float]
     _load: Callable[[], Any] = field(repr=False, compare=False)
 
-    @cached_property
+    @property
     def model(self) -> Any:
         """The model in its own library, like `Result.model`. It is fetched when it is first used."""
-        return self._load()
+        return self._loaded.get()
+
+    @cached_property
+    def _loaded(self) -> LoadedModel:
+        return LoadedModel(self._load)
 
 
 OnRound = Callable[[CommittedRound], object]

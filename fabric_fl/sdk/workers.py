@@ -41,6 +41,7 @@ from loky.backend.process import LokyProcess
 
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.learning.interruption import interruptible, is_interrupted, raise_if_interrupted
+from fabric_fl.learning.keras.library import is_keras_model
 from fabric_fl.sdk import worker_process
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_process import CHUNK_BYTES, Pickled, outcome_of, send, value_of
@@ -262,6 +263,10 @@ class _ObjectPickler(_Pickler):
             base = base.base
         if isinstance(base, mmap):
             raise pickle.PicklingError("an array is mapped from a file, which may be larger than the memory")
+        if is_keras_model(item) and item.built:
+            from fabric_fl.learning.own_code.copies import checked_reduction
+
+            return checked_reduction(item)
         return super().reducer_override(item)
 
 

@@ -1,10 +1,11 @@
-"""A user's first program with Keras 2: any compiled model trains, as the README shows or as its error prints."""
+"""A user's first program with Keras 2: any compiled model trains as the README shows."""
 
 from concurrent.futures import ThreadPoolExecutor
 
 import numpy as np
 import pytest
-from first_keras import FAR, FirstKerasChecks, X, printed_lines, step_counter, train_drawn_model
+from first_keras import FAR, FirstKerasChecks, X, step_counter, train_drawn_model
+from keras_programs import KerasProgramChecks, TensorFlowChecks
 from network_in_memory import network_in_memory
 from own_tasks import OwnTask
 from scipy.sparse import csr_matrix
@@ -12,7 +13,9 @@ from soaking import times
 
 import fabric_fl as fl
 from fabric_fl.learning import DataError, TFFTrainer, TrainingTask, describe_keras_model
+from fabric_fl.learning.keras.fingerprint import require_same_outputs
 from fabric_fl.learning.tff.runtime import tensorflow
+from fabric_fl.learning.tff.stateful import whole_batches
 
 pytestmark = [pytest.mark.tff, pytest.mark.filterwarnings("ignore")]  # TensorFlow's own
 
@@ -22,7 +25,7 @@ def keras():
     return tensorflow().keras
 
 
-class TestKeras2(FirstKerasChecks):
+class TestKeras2(FirstKerasChecks, KerasProgramChecks, TensorFlowChecks):
     pass
 
 
@@ -49,19 +52,44 @@ def test_organisations_that_train_a_normalisation_at_once_get_their_own_results(
         assert list(pool.map(update, trainers)) == in_turn
 
 
-def test_a_model_that_no_trainer_could_rebuild_is_rejected_with_lines_that_work(keras, tmp_path):
+def test_a_model_that_no_trainer_could_rebuild_trains_once_it_is_compiled(keras, tmp_path):
     scaling = keras.layers.Normalization()
     scaling.adapt(X)
     model = keras.Sequential([scaling, keras.layers.Dense(1)])
-    fields = {"loss": "mse", "optimizer": keras.optimizers.Nadam(0.25), "rounds": 1}
     with network_in_memory(tmp_path, [], names=["North"]) as network:
-        with pytest.raises(fl.FabricFLError, match="cannot build") as rejected:
-            network["North"].create_task("first", model, **fields)
-        scope = {"fl": fl, "network": network, "model": model, "data": {"North": (X, X[:, 0])}}
+        with pytest.raises(fl.FabricFLError, match=r"(?s)cannot build.*compile it"):
+            network["North"].create_task("first", model, loss="mse")
+        model.compile("sgd", "mse")
+        network["North"].create_task("first", lambda: model, rounds=1)
 
-        exec(printed_lines(rejected.value), scope)
+        assert network.train("first", {"North": (X, X[:, 0])}, model=model).number == 1
+        with pytest.raises(fl.FabricFLError, match="acuracy"):
+            network["North"].create_task("misspelt", step_counter(keras, "sgd"), metrics=["acuracy"])
 
-    assert (scope["result"].number, model.optimizer.name, model.optimizer.learning_rate) == (1, "Nadam", 0.25)
+
+def test_the_rounds_of_a_stateful_model_continue_where_the_last_one_ended():
+    task = TrainingTask("keras", "", "", "sgd", "0.1", 1, 2, 100, steps=2)
+
+    assert np.ravel([whole_batches(7, task.for_round(number)) for number in (1, 2, 3)]).tolist() == [*range(6)] * 2
+
+
+def test_rounding_outside_the_cpu_does_not_change_a_fingerprint(keras, monkeypatch):
+    from tensorflow.python.eager.context import context
+
+    model = step_counter(keras, "sgd")
+    architecture, call = describe_keras_model(model, "huber").architecture, keras.layers.Dense.call
+
+    def rounding(on_cpu, elsewhere):
+        return lambda layer, x: call(layer, x) * (on_cpu if "CPU" in context().device_name else elsewhere)
+
+    monkeypatch.setattr(keras.layers.Dense, "call", rounding(1, 1.002))
+    assert describe_keras_model(model, "huber").architecture == architecture
+    require_same_outputs(architecture, model)
+    monkeypatch.setattr(keras.layers.Dense, "call", rounding(1.002, 1))  # as if the creator had used its GPU
+    require_same_outputs(architecture, model)
+    monkeypatch.setattr(keras.layers.Dense, "call", rounding(1.002, 1.002))
+    with pytest.raises(fl.FabricFLError, match="differently"):
+        require_same_outputs(architecture, model)
 
 
 def test_the_gradient_for_scores_covers_the_running_statistics_of_images(keras):
@@ -101,17 +129,14 @@ def test_a_share_is_held_out_of_a_data_set_unless_it_augments(keras, tmp_path, c
     assert "Divide the target" in caplog.text
 
 
-def test_data_that_only_keras_takes_are_rejected_with_lines_that_work(keras, tmp_path):
+def test_data_that_only_keras_takes_train_if_the_model_is_passed(keras, tmp_path):
     model, data = step_counter(keras, "sgd"), {"North": (csr_matrix(X[:, :1]), X[:, 0])}
     with network_in_memory(tmp_path, [], names=["North"]) as network:
         network["North"].create_task("first", model, rounds=1)
-        with pytest.raises(DataError, match="sparse matrix") as rejected:
+        with pytest.raises(DataError, match="sparse matrix"):
             network.train("first", data, holdout=0.2)
-        scope = {"fl": fl, "network": network, "model": model, "data": data}
 
-        exec(printed_lines(rejected.value).replace("'first'", "'second'"), scope)
-
-    assert scope["result"].number == 1
+        assert network.train("first", data, holdout=0.2, model=model).number == 1
 
 
 def test_a_weight_of_open_length_trains(keras, tmp_path):

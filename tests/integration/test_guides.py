@@ -27,6 +27,7 @@ RUN_ELSEWHERE = {
     "tff": "integration/test_api_page.py",
 }
 MARKS = {"operations": needs_fabric, "browser": LONG, "crossing": LONG, "decisions": LONG, "statistics": LONG}
+MARKS["text"] = (pytest.mark.tff, pytest.mark.release)  # CI has Keras's separate jobs in the tutorial.
 BY_CHANCE = {
     "browser": r"no difference|\d+% better",
     "devices": "just now",

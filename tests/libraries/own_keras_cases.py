@@ -1,8 +1,10 @@
 """Own code and compiled models with Keras 3."""
 
 import pytest
-from first_keras import FirstKerasChecks, train_drawn_model
+from first_keras import FirstKerasChecks, X, train_drawn_model
+from keras_programs import IN_TURN, ONE_WEIGHT_EACH, KerasProgramChecks, compiled, records_by_round
 from own_keras import OwnKerasChecks
+from own_tasks import OwnTask
 from soaking import times
 
 
@@ -17,7 +19,7 @@ class TestKeras3(OwnKerasChecks):
     pass
 
 
-class TestFirstProgram(FirstKerasChecks):
+class TestFirstProgram(FirstKerasChecks, KerasProgramChecks):
     pass
 
 
@@ -25,3 +27,33 @@ class TestFirstProgram(FirstKerasChecks):
 @pytest.mark.parametrize("seed", range(2, times(3, 30)))
 def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path, caplog):
     train_drawn_model(keras, seed, tmp_path, caplog)
+
+
+def test_rounds_of_a_few_steps_reach_all_records_of_a_loader(keras, tmp_path):
+    from torch.utils.data import DataLoader
+
+    assert records_by_round(keras, tmp_path, DataLoader(list(zip(*ONE_WEIGHT_EACH, strict=True)), 2)) == IN_TURN
+
+
+def test_whole_epochs_have_another_order_in_each_round(keras, tmp_path):
+    model = compiled(
+        keras, keras.layers.Dense(1), width=12, momentum=0.9
+    )  # Earlier records move their weights further.
+    task = OwnTask(tmp_path, model, batch_size=1)
+
+    assert (
+        task.update(ONE_WEIGHT_EACH, model=model, seed=1).delta
+        != task.update(ONE_WEIGHT_EACH, model=model, seed=2).delta
+    )
+
+
+def test_adapted_bins_are_kept_in_the_result(keras, tmp_path):
+    bins = keras.layers.Discretization(num_bins=3)
+    bins.adapt(X)
+    model = compiled(keras, bins, keras.layers.Dense(1))
+    task = OwnTask(tmp_path, model)
+
+    result = task.trainer((X, X[:, 0]), model=model).module(task.training, task.initial)
+
+    assert result is not model
+    assert (result(X) == model(X)).all()

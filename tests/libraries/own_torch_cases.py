@@ -339,3 +339,42 @@ def test_the_error_for_a_loaders_dead_worker_names_grpcs_variable(tmp_path, monk
         OwnTask(tmp_path, model).update((X, Y), model=model, fit=lambda model, job: list(loader))
 
     assert "GRPC_ENABLE_FORK_SUPPORT=0" in raised.value.__notes__[0]
+
+
+@pytest.mark.parametrize("calls_original", [True, False])
+def test_a_copy_is_not_the_result_if_its_lambda_calls_the_originals_layer(tmp_path, calls_original):
+    class Net(torch.nn.Module):
+        def __init__(self):
+            super().__init__()
+            self.layer, self.calls = torch.nn.Linear(2, 1), 0
+            self.through = lambda net, x: (self if calls_original else net).layer(x)
+
+        def forward(self, x):
+            self.calls += 1
+            return self.through(self, x)
+
+    created, own, x = Net(), Net(), torch.ones(4, 2)
+    task = OwnTask(tmp_path, created)
+
+    result = task.trainer((x, x), model=own, fit=print).module(task.training, task.initial)
+
+    assert (result is own, own.calls, result.calls) == (calls_original, 0, 0)
+    assert torch.equal(result(x), created(x))
+
+
+def test_a_list_of_modules_sends_a_shared_layer_once_and_keeps_a_local_one(tmp_path):
+    def fit(models, _job):
+        assert all(model.training for model in models)
+        for weight in torch.nn.ModuleList(models).parameters():
+            weight.data += 1
+
+    shared = torch.nn.Linear(1, 1, bias=False)
+    models = [torch.nn.Sequential(shared, torch.nn.Linear(1, 1, bias=False)) for _ in range(2)]
+    task = OwnTask(tmp_path, models, {"local": "1.1.*"})
+    trainer = task.trainer(model=models, fit=fit, examples=1)
+
+    assert trainer.train(task.training, task.initial, 1).delta.flat() == pytest.approx([-1, -1])
+    first, second = trainer.module(task.training, task.initial)
+    assert task.names == ["0.0.weight", "0.1.weight"]
+    assert first[0] is second[0] is not shared
+    assert second[1].weight == models[1][1].weight

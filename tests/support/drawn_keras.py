@@ -6,13 +6,48 @@ import numpy as np
 
 INPUTS = ("columns", "grey images", "two inputs", "tokens", "unscaled columns", "series", "text", "one column")
 EXTRAS = ("none", "batch norm", "batch norm", "dropout", "layer norm", "regulariser", "lambda", "own layer")
-FORMS = ("functional", "sequential", "sequential", "sequential", "unbuilt", "subclass")
+EXTRAS += ("no get_config", "global lambda")
+FACTOR = 1.25
+FORMS = ("functional", "sequential", "sequential", "sequential", "unbuilt", "subclass", "train_step")
 USUAL_OPTIMIZERS = ("sgd", "momentum", "adam", "rmsprop", "adamw", "adagrad")
 OPTIMIZERS = (*USUAL_OPTIMIZERS, *USUAL_OPTIMIZERS, "nesterov", "clipnorm", "schedule", "nadam")
 CLASSIFIERS = ("binary", "logits", "sparse", "one-hot", "smoothed")
 REGRESSIONS = ("mse", "mse", "mae", "huber", "log_cosh", "own loss")
 WORDS = np.array(["good", "fine", "fair", "poor", "bad", "awful"])
 RECORDS, ROUNDS, BATCH_SIZE = 200, 4, 16
+
+
+def scaled_dense(keras, units, **options):
+    """Return a layer with an argument that its inherited `get_config` omits."""
+
+    class ScaledDense(keras.layers.Dense):
+        def __init__(self, units, factor=1.0, **options):
+            super().__init__(units, **options)
+            self.factor = factor
+
+        def call(self, x):
+            return super().call(x) * self.factor
+
+    return ScaledDense(units, **options)
+
+
+def own_step_class(keras, loss="mse"):
+    """Return a model's class with a `train_step` and no `test_step`. Without a compiled loss, it needs TensorFlow."""
+
+    class OwnStep(keras.Model):
+        def train_step(self, *given):
+            if self.loss:
+                return super().train_step(*given)
+            import tensorflow as tf
+
+            ((x, y),) = given
+            with tf.GradientTape() as tape:
+                value = tf.reduce_mean(keras.losses.get(loss)(y, self(x, training=True))) + sum(self.losses)
+            slopes = tape.gradient(value, self.trainable_variables)
+            getattr(self, "second", self.optimizer).apply_gradients(zip(slopes, self.trainable_variables))  # noqa: B905
+            return {"loss": value}
+
+    return OwnStep
 
 
 class DrawnModel:
@@ -28,9 +63,18 @@ class DrawnModel:
         self.is_linear = choose([False, False, True])
         if self.input in ("two inputs", "grey images", "text", "one column") and self.form in ("unbuilt", "subclass"):
             self.form = "functional"  # These inputs need an `Input`.
+        self.steps = choose([None, None, None, 5, 16])
+        self.has_callbacks = choose([False, False, True])
+        has_own_step = self.form == "train_step" and self.input != "two inputs"
+        self.hides_loss = has_own_step and self.loss in REGRESSIONS and keras.backend.backend() == "tensorflow"
 
     def __repr__(self):
-        return f"{self.input}, {self.extra}, {self.form}, {self.optimizer}, {self.loss} at {self.scale:g}"
+        model = f"{self.input}, {self.extra}, {self.form}, {self.optimizer}, {self.loss} at {self.scale:g}"
+        return f"{model}, steps={self.steps}, callbacks={self.has_callbacks}"
+
+    def callbacks(self):
+        kinds = self.keras.callbacks
+        return [kinds.TerminateOnNaN(), kinds.EarlyStopping("loss", patience=9)] if self.has_callbacks else []
 
     def data(self, part):
         generator = np.random.default_rng([self.seed, part])
@@ -53,7 +97,7 @@ class DrawnModel:
         labels |= dict.fromkeys(("one-hot", "smoothed"), np.eye(3)[classes])
         return x, labels.get(self.loss, ((signal[:, None] + 1) * self.scale).astype("f4"))
 
-    def build(self):
+    def build(self, *, may_hide_loss=False):
         keras, layers = self.keras, self.keras.layers
         keras.utils.set_random_seed(self.seed)
         shape, first = self._first_layers()
@@ -81,11 +125,14 @@ class DrawnModel:
             model = keras.Model(inputs, through(layers.Concatenate()(list(inputs.values()))))
         elif self.form == "functional":
             model = keras.Model(inputs, through(inputs))
+        elif self.form == "train_step":
+            model = own_step_class(keras, self._loss())(inputs, through(inputs))
         elif self.form == "subclass":
             model = Subclass()
         else:
             model = keras.Sequential(stack if self.form == "unbuilt" else [inputs, *stack])
-        model.compile(self._optimizer(), self._loss(), metrics=["accuracy"] if self.loss in CLASSIFIERS else None)
+        loss = None if may_hide_loss and self.hides_loss else self._loss()
+        model.compile(self._optimizer(), loss, metrics=["accuracy"] if self.loss in CLASSIFIERS else None)
         return model
 
     def _first_layers(self):
@@ -118,6 +165,8 @@ class DrawnModel:
             "regulariser": [layers.Dense(4, kernel_regularizer="l2")],
             "lambda": [layers.Lambda(lambda x: x * 1.5)],
             "own layer": [Halved()],
+            "no get_config": [scaled_dense(self.keras, 4, factor=0.5)],
+            "global lambda": [layers.Lambda(lambda x: x * FACTOR)],
         }[self.extra]
 
     def _optimizer(self):
@@ -160,7 +209,7 @@ def assign(variables, arrays):
         variable.assign(array)
 
 
-def plain_fedavg(model, parts, counts, *, keeps_optimizer):
+def plain_fedavg(model, parts, counts, steps, *, keeps_optimizer):
     """Train a model in place with Keras's `fit`, on so many examples of each part."""
     weights = float_weights(model)
     model.optimizer.build(model.trainable_variables)
@@ -168,10 +217,11 @@ def plain_fedavg(model, parts, counts, *, keeps_optimizer):
     for _ in range(ROUNDS):
         start, trained = values(weights), []
         for number, ((x, y), count) in enumerate(zip(parts, counts, strict=True)):
-            features = {name: each[:count] for name, each in x.items()} if isinstance(x, dict) else x[:count]
+            rows = np.resize(np.random.permutation(count), steps * BATCH_SIZE if steps else count)
+            features = {name: each[rows] for name, each in x.items()} if isinstance(x, dict) else x[rows]
             assign(weights, start)
             assign(model.optimizer.variables, states[number])
-            model.fit(features, y[:count], batch_size=BATCH_SIZE, verbose=0)
+            model.fit(features, y[rows], batch_size=BATCH_SIZE, verbose=0)
             trained.append(values(weights))
             if keeps_optimizer:
                 states[number] = values(model.optimizer.variables)

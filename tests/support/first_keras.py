@@ -1,7 +1,7 @@
 """Checks of a user's first Keras program that hold in Keras 2 and 3. Each version's tests subclass them."""
 
+import ast
 import re
-import textwrap
 
 import numpy as np
 import pytest
@@ -19,10 +19,6 @@ X = np.random.default_rng(0).normal(3, 2, (96, 2)).astype("f4")
 DATA = {name: (X[n::3] + n, X[n::3, :1]) for n, name in enumerate(NAMES)}
 UNSCORED = {"scoring": {"rule": "none"}}
 FAR = (np.ones((40, 1), "f4"), np.full((40, 1), 50, "f4"))
-
-
-def printed_lines(error):
-    return textwrap.dedent(error.remedy.partition("the model's code:\n")[2])
 
 
 def step_counter(keras, optimizer):
@@ -43,29 +39,30 @@ def train_drawn_model(keras, seed, folder, caplog):
     """Train as the README shows, follow what an error or a problem prints, and compare with plain FedAvg."""
     drawn, followed = DrawnModel(keras, seed), []
     data = {name: drawn.data(part) for part, name in enumerate(NAMES)}
-    program = f"network['North'].create_task('first', model, rounds={ROUNDS}, seed=1)\n"
-    program += "result = network.train('first', data, holdout=0.2)"
+    unseen, model = drawn.data(3), drawn.build(may_hide_loss=True)
+    task, fields = "first", {"rounds": ROUNDS, "seed": 1, "training": {"steps": drawn.steps}}
     with network_in_memory(folder, []) as network:
-        scope = {"fl": fl, "network": network, "data": data, "model": drawn.build()}
         while True:
             try:
-                exec(program, scope)
-                said = " ".join(str(each) for each in scope["result"].problems if each.kind == "shortened")
+                kind = network["North"].create_task(task, model, **fields).model.kind
+                holdout = dict.fromkeys(NAMES, unseen)
+                result = network.train(task, data, holdout=holdout, model=model, callbacks=drawn.callbacks())
+                said = " ".join(str(each) for each in result.problems if each.kind == "shortened")
             except fl.FabricFLError as error:
-                if printed_lines(error) and not followed:
-                    program = printed_lines(error)
-                    followed.append("lines")
+                if "model.predict(x, verbose=0)" in error.remedy and not followed:
+                    model.predict(unseen[0], verbose=0)
+                    followed.append("predict")
                     continue
                 if error.code not in ("FL-TRAIN-QUANTISATION", "FL-TRAIN-DIVERGED"):
                     raise
                 said = f"{error} {error.remedy}"
-            setting = re.search(r"`(quantisation=.*?)`", said)
+            setting = re.search(r"`quantisation=(.*?)`", said)
             if not setting or "quantisation" in followed:
                 break
-            program = program.replace("'first'", "'wide'").replace("rounds=", f"{setting[1]}, rounds=")
+            task, fields = "wide", fields | {"quantisation": ast.literal_eval(setting[1])}
             followed.append("quantisation")
         initial = network["North"].model("first", 0).tensors.arrays()
-        sent = () if said else network["North"].ledger.updates(scope["result"].committed.task.id, 1)
+        sent = () if said else network["North"].ledger.updates(task, 1)
         counts = [reveal.num_examples for _, reveal in sent]
     assert ("Divide the target" in caplog.text) == (drawn.scale >= 1000)
     if said:
@@ -73,17 +70,22 @@ def train_drawn_model(keras, seed, folder, caplog):
         assert drawn.scale >= 1000 or drawn.input == "unscaled columns"
         assert re.search("[Ss]cale the features", said)
         return
-    unseen = drawn.data(3)
+    assert "DIFFERENT-LAYERS" not in caplog.text
+    shown = result.history[-1].get("loss")
+    assert (shown is None) == drawn.hides_loss == ("`test_step`" in caplog.text)
+    if shown is not None:
+        of_keras = result.model.evaluate(*unseen, verbose=0, return_dict=True)["loss"]
+        assert shown == pytest.approx(of_keras, rel=1e-3, abs=1e-6)
     # Plain FedAvg itself varies with its batches, above all if BatchNormalization gets a small last one.
     for shuffling in range(5):
         judge = drawn.build()
         judge.evaluate(*unseen, verbose=0)  # This builds a model without an `Input`.
-        ours = loss_with(values(float_weights(scope["result"].model)), judge, unseen)
+        ours = loss_with(values(float_weights(result.model)), judge, unseen)
         first = loss_with(initial, judge, unseen)
         keras.utils.set_random_seed(shuffling)
-        plain_fedavg(judge, list(data.values()), counts, keeps_optimizer="lines" in followed)
+        plain_fedavg(judge, list(data.values()), counts, drawn.steps, keeps_optimizer=kind == "weights")
         plain = loss_with(values(float_weights(judge)), judge, unseen)
-        print(f"drawn {seed}: trained, after {followed}: {drawn}: from {first:.6g} to {ours:.6g}, plain {plain:.6g}")
+        print(f"drawn {seed}: {kind}, after {followed}: {drawn}: from {first:.6g} to {ours:.6g}, plain {plain:.6g}")
         if ours - plain <= 0.2 * abs(first - plain) + 1e-6 * plain:
             return
     pytest.fail("the model has gained less than four fifths of what plain FedAvg gains in each of five runs")
@@ -214,17 +216,3 @@ class FirstKerasChecks:
 
         with pytest.raises(OptionError, match="not compiled"):
             OwnTask(tmp_path, model).trainer(FAR, model=model)
-
-    def test_the_lines_for_a_separate_job_keep_the_calls_settings(self, keras, network):
-        me, model = network["North"], keras.Sequential([keras.layers.Dense(2)])
-        me.creator.simulated = ""
-        fields = {"rounds": 1, "trainers": ["North"], "training": {"epochs": 2, "learning_rate": 0.25}}
-        with pytest.raises(ModelError, match="no weights yet") as rejected:
-            me.create_task("job", model, loss=keras.losses.SparseCategoricalCrossentropy(from_logits=True), **fields)
-        scope = {"fl": fl, "me": me, "model": model, "data": (X, (X[:, 0] > 3).astype(int))}
-
-        exec(printed_lines(rejected.value), scope)
-
-        assert (scope["result"].number, scope["result"].committed.task.training.epochs) == (1, 2)
-        assert model.optimizer.get_config()["learning_rate"] == 0.25
-        assert "accuracy" in scope["result"].history[0]

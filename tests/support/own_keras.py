@@ -9,7 +9,7 @@ import fabric_fl as fl
 from fabric_fl.learning import ModelError, TrainerError
 from fabric_fl.learning.keras.library import Keras
 from fabric_fl.learning.nested_arrays.convert import as_array
-from fabric_fl.learning.own_code.models import copy_of
+from fabric_fl.learning.own_code.copies import copy_of
 from fabric_fl.testing import check_library
 
 X = np.random.default_rng(0).normal(3, 2, (32, 4)).astype("f4")

@@ -80,7 +80,8 @@ class Examples:
                 f"{message}, and not as a {type(data).__name__}",
                 code="FL-DATA-TYPE",
                 remedy="For data larger than the memory, give a packed folder or data sets of HDF5 instead of the "
-                "arrays: `fabric-fl docs data` shows how. Keras models also take a tf.data.Dataset.",
+                "arrays: `fabric-fl docs data` shows how. Keras models also take a tf.data.Dataset, and with "
+                "`model=model` all that Keras's `fit` takes.",
             )
         try:
             return cls(

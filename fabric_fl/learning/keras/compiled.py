@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import math
 import re
-import sys
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
@@ -13,8 +11,10 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.framework_names import task_metric_name
-from fabric_fl.learning.nested_arrays.convert import as_array
-from fabric_fl.learning.own_code.containers import is_batched
+from fabric_fl.learning.keras.batches import count_batches, data_arguments, is_tf_dataset, part_of_epoch, reshuffled
+from fabric_fl.learning.keras.fingerprint import package_of
+from fabric_fl.learning.keras.layer_settings import is_users, variables_of
+from fabric_fl.learning.nested_arrays.convert import as_array, leaves
 from fabric_fl.learning.own_code.job import Job
 
 FIT_OPTIONS = ("class_weight", "callbacks", "validation_data", "shuffle", "verbose")
@@ -33,29 +33,34 @@ class KerasFit:
 
     def __call__(self, model: Any, job: Job) -> None:
         """Call `model.fit` on `job.data`."""
-        arguments = _data_arguments(job.data, job.batch_size)
-        steps_per_epoch = _count_batches(arguments, job)
+        arguments = data_arguments(job.data, job.batch_size)
+        steps_per_epoch = count_batches(job)
         steps = job.steps or job.epochs * steps_per_epoch
         earlier_steps = (job.round - 1) * steps
         stateful = [layer for layer in model._flatten_layers() if hasattr(layer, "states") and layer.stateful]
         for layer in stateful:
             layer.reset_states()
         arguments |= {"shuffle": not stateful, "verbose": 0, **self._options}
-        if _is_tf_dataset(job.data):  # Keras does not shuffle it, so each round continues where the last one ended.
+        if is_tf_dataset(job.data):  # Keras does not shuffle it, so each round continues where the last one ended.
             arguments |= {"x": arguments["x"].repeat().skip(earlier_steps % steps_per_epoch), "shuffle": False}
-        if _is_tf_dataset(job.data) or isinstance(job.data, Iterator):
+        if is_tf_dataset(job.data) or isinstance(job.data, Iterator):
             steps_per_epoch = arguments["steps_per_epoch"] = job.steps or steps_per_epoch
         epochs, further_steps = divmod(steps, steps_per_epoch)
         first = earlier_steps // steps_per_epoch  # A callback's schedule counts epochs.
         last = first + epochs
-        with self._own_optimizer_state(model, earlier_steps):
+        keras = package_of(model)
+        with self._own_optimizer_state(model, job, earlier_steps):
             if epochs:
+                if hasattr(keras, "ops") and arguments["shuffle"]:
+                    arguments |= data_arguments(reshuffled(keras, job), job.batch_size)
                 model.fit(**arguments, initial_epoch=first, epochs=last)
             if further_steps:
-                model.fit(**arguments, initial_epoch=last, epochs=last + 1, steps_per_epoch=further_steps)
+                part = part_of_epoch(keras, job, further_steps, shuffles=bool(arguments["shuffle"]))
+                arguments |= data_arguments(part, job.batch_size)
+                model.fit(**arguments, initial_epoch=last, epochs=last + 1)
 
     @contextmanager
-    def _own_optimizer_state(self, model: Any, earlier_steps: int) -> Iterator[None]:
+    def _own_optimizer_state(self, model: Any, job: Job, earlier_steps: int) -> Iterator[None]:
         """Give the optimizer this organisation's state during the block.
 
         A schedule's count of steps follows from the round, so that it also continues after a restart or a missed round.
@@ -78,7 +83,7 @@ class KerasFit:
 
 def keras_evaluate(batch_size: int, wanted: Collection[str], model: Any, data: Any) -> dict[str, Any]:
     """Return the results of `model.evaluate`, renamed as tasks name them. Names in `wanted` stay as they are."""
-    results = model.evaluate(**_data_arguments(data, batch_size), verbose=0, return_dict=True)
+    results = model.evaluate(**data_arguments(data, batch_size), verbose=0, return_dict=True)
     renamed: dict[str, Any] = {}
     for name, value in results.items():
         usual = task_metric_name(re.sub(r"^(auc|precision|recall)_\d+$", r"\1", name))  # Keras numbers its metrics.
@@ -89,41 +94,30 @@ def keras_evaluate(batch_size: int, wanted: Collection[str], model: Any, data: A
 
 def first_labels(data: Any) -> Any:
     """Return the labels of arrays, or of a data set's first batch; None if there are none, as in a generator."""
-    if _is_tf_dataset(data):
-        data = next(iter(_data_arguments(data, 32)["x"]), None)
+    if is_tf_dataset(data):
+        data = next(iter(data_arguments(data, 32)["x"]), None)
     return data[1] if isinstance(data, tuple | list) and len(data) > 1 else None
 
 
-def has_own_batches(data: Any) -> bool:
-    """Return whether the data come in batches, as those of a `Sequence` do, so that Keras takes no batch size."""
-    if _is_tf_dataset(data):
-        return is_batched(data)
-    return not (isinstance(data, tuple | list | Mapping) or hasattr(data, "shape"))
+def may_lack_test_loss(model: Any) -> bool:
+    """Return whether a model has its own `train_step`, whose loss Keras's `test_step` may not know."""
+    return is_users(model.train_step) and not is_users(model.test_step)
 
 
-def _data_arguments(data: Any, batch_size: int) -> dict[str, Any]:
-    if has_own_batches(data):
-        return {"x": data}
-    if _is_tf_dataset(data):
-        return {"x": data.batch(batch_size)}
-    parts = data if isinstance(data, tuple | list) and len(data) <= 3 else (data,)
-    return dict(zip(("x", "y", "sample_weight"), parts, strict=False), batch_size=batch_size)
+def weight_penalty(model: Any) -> float:
+    """Return the part of a model's loss that comes from the regularisers of its weights, and so from no record."""
+    if hasattr(model, "_get_regularization_losses"):  # Keras 3
+        terms = model._get_regularization_losses()
+    else:
+        terms = [term() for layer in model._flatten_layers() for term in layer._callable_losses]
+    return sum(float(as_array(term)) for term in terms if term is not None)
 
 
-def _count_batches(arguments: Mapping[str, Any], job: Job) -> int:
-    """Return the number of batches in an epoch. For data without an end, it follows from `examples`."""
-    data = arguments["x"]
-    if _is_tf_dataset(data):
-        count = int(data.cardinality())
-        if count != sys.modules["tensorflow"].data.INFINITE_CARDINALITY:
-            return count if count > 0 else sum(1 for _ in data.take(job.examples))
-    elif "batch_size" not in arguments and hasattr(data, "__len__"):
-        return len(data)
-    return math.ceil(job.examples / job.batch_size)
-
-
-def _is_tf_dataset(data: Any) -> bool:
-    return hasattr(data, "element_spec")
+def optimizers_of(model: Any) -> list[Any]:
+    """Return all optimizers that a model and its layers hold, or that its `train_step` names."""
+    places = [variables_of(model.train_step), *map(vars, model._flatten_layers())]
+    found = {id(item): item for _, item in leaves(places) if hasattr(type(item), "apply_gradients")}
+    return [optimizer for optimizer in found.values() if hasattr(optimizer, "iterations")]
 
 
 def _optimizer_variables(model: Any) -> list[Any]:

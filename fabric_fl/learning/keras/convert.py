@@ -251,6 +251,8 @@ def _unknown_to_keras_3(layer: str) -> dict[str, Any]:
     """Return the Keras 2.14 settings that Keras 3 does not accept for this layer class, each with its usual value."""
     kept = "batch_input_shape" if layer == "InputLayer" else "groups" if layer in _GROUPED else ""
     unknown = {key: usual for key, usual in _ONLY_2.items() if key != kept}
+    if layer == "Dropout":  # Only its spatial variants lack this setting.
+        del unknown["noise_shape"]
     if layer.startswith("SeparableConv"):
         unknown |= dict.fromkeys(("kernel_initializer", "kernel_regularizer", "kernel_constraint"), _ANY)
     return unknown
@@ -310,5 +312,6 @@ def _unsupported_error(layer: str, what: str, library: str) -> ModelError:
     return ModelError(
         f"the model's layer {layer} has {what}, which {library} does not know",
         code="FL-MODEL-OPTION",
-        remedy="Leave it out: trainers of a `keras` task use Keras 2.14 or Keras 3.",
+        remedy="Leave it out: trainers of a `keras` task use Keras 2.14 or Keras 3. A task from `fl.weights_of(model)` "
+        "can keep it.",
     )

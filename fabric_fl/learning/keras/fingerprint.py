@@ -11,6 +11,7 @@ import logging
 import re
 import sys
 from collections.abc import Iterator, Mapping
+from contextlib import nullcontext
 from math import prod
 from typing import Any
 
@@ -19,11 +20,14 @@ import numpy as np
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE, Probe, fixed_numbers
+from fabric_fl.learning.keras.layer_settings import is_users
 from fabric_fl.learning.models.layer_allowlist import MAX_TEXT_BYTES
 
 logger = logging.getLogger(__name__)
 
 _FIELD = "probe"
+_GPU_TOLERANCE = 10 * OUTPUT_TOLERANCE
+"""Recent GPUs round the factors of products to ten bits (TensorFloat-32), which is about the usual tolerance."""
 _VARIABLE_AXIS_LENGTH = 32
 """How long an input is along an axis that the model leaves open."""
 
@@ -38,7 +42,9 @@ def with_fingerprint(architecture: str, model: Any) -> str:
         model: The model built from it.
     """
     described = json.loads(architecture)
-    answers = _probe_outputs(described, model)
+    answers = _probe_outputs(described, model, on_cpu=True)
+    if answers is None:
+        answers = _probe_outputs(described, model, on_cpu=False)
     if answers is None or not np.isfinite(answers).all():
         return architecture
     said = {"answers": Probe(()).sample_outputs(answers), "library": _library(model)}
@@ -66,9 +72,13 @@ def require_same_outputs(architecture: str, model: Any) -> None:
     if said is None:
         return
     library, expected = _parse_fingerprint(said)
-    answers = _probe_outputs(described, model)
+    exact = _probe_outputs(described, model, on_cpu=True)
+    if exact is not None and expected.distance(exact) <= OUTPUT_TOLERANCE:
+        return
+    # Some models run only on a GPU, and the task's fingerprint may come from one.
+    answers = _probe_outputs(described, model, on_cpu=False)
     distance = 0.0 if answers is None else expected.distance(answers)  # A model that rejects the inputs passes.
-    if distance > OUTPUT_TOLERANCE:
+    if distance > (_GPU_TOLERANCE if exact is None else OUTPUT_TOLERANCE):
         trainer = "TFFTrainer" if library.startswith("Keras 2") else "KerasTrainer"
         raise ModelError(
             f"{_library(model)} computes the task's model differently than {library}, with which it was made: its "
@@ -103,14 +113,22 @@ def _parse_fingerprint(said: Any) -> tuple[str, Probe]:
     return library, Probe((), answers=answers)
 
 
-def _probe_outputs(described: Mapping[str, Any], model: Any) -> Array | None:
+def _probe_outputs(described: Mapping[str, Any], model: Any, *, on_cpu: bool) -> Array | None:
     """Return a model's outputs for fixed inputs and weights; None if it does not accept these inputs."""
     own = model.get_weights()
     model.set_weights([_fixed_weight(variable, place) for place, variable in enumerate(model.weights, 1)])
     try:
-        return _outputs_or_none(model, synthetic_inputs(described, model))
+        with _cpu_scope(package_of(model)) if on_cpu else nullcontext():
+            return _outputs_or_none(model, synthetic_inputs(described, model))
     finally:
         model.set_weights(own)
+
+
+def _cpu_scope(keras: Any) -> Any:
+    try:
+        return keras.device("cpu:0") if hasattr(keras, "ops") else sys.modules["tensorflow"].device("cpu:0")
+    except RuntimeError:  # JAX_PLATFORMS can exclude the CPU.
+        return nullcontext()
 
 
 def _outputs_or_none(model: Any, inputs: Array) -> Array | None:
@@ -161,5 +179,6 @@ def _library(model: Any) -> str:
 
 
 def package_of(model: Any) -> Any:
-    """Return the Keras package that defines a model's class."""
-    return sys.modules[type(model).__module__.partition(".")[0]]
+    """Return the Keras package that defines a model's class, or its nearest base class."""
+    base = next(kind for kind in type(model).__mro__ if not is_users(kind))
+    return sys.modules[base.__module__.partition(".")[0]]

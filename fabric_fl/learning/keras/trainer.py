@@ -86,12 +86,7 @@ class KerasTrainer(BaseTrainer):
         """Check before the first round that the data fit the task and its model."""
         with self._lock:
             self._prepare(task, model)
-            if task.optimizer not in OPTIMIZERS:
-                raise ModelError(
-                    f"Keras 3 has no optimizer {task.optimizer!r}; known are {', '.join(OPTIMIZERS)}",
-                    code="FL-MODEL-OPTION",
-                    remedy="Train with TFFTrainer, or ask the creator for a task with one of these.",
-                )
+            _require_optimizer(task)
             if task.privacy is not None:
                 require_dp_sgd_support(task, keras_3().config.backend())
             _, labels, *_ = next(iter(self._training_arrays(task.max_examples).values()))
@@ -134,8 +129,8 @@ class KerasTrainer(BaseTrainer):
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return the loss, the accuracy if there are classes, and the task's metrics on the holdout."""
-        answers, labels = self.holdout_answers(task, model)
-        loss = float(keras_3().ops.convert_to_numpy(_make_keras_loss(task.loss)(labels, answers)))
+        answers, labels, penalty = self._holdout_outputs(task, model)
+        loss = penalty + float(keras_3().ops.convert_to_numpy(_make_keras_loss(task.loss)(labels, answers)))
         return {"loss": loss, **measure(task.loss, answers, labels, task.metrics)}
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
@@ -144,17 +139,23 @@ class KerasTrainer(BaseTrainer):
         Raises:
             DataError: There is no holdout (FL-DATA-HOLDOUT), or it does not fit the model.
         """
+        return self._holdout_outputs(task, model)[:2]
+
+    def _holdout_outputs(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array, float]:
+        """Return the predictions, the labels, and what regularisers add to the loss in Keras and in `TFFTrainer`."""
         with self._lock:
             network = self._prepare(task, model)
             x, y = self._holdout_arrays()
-            outputs = [
-                network(x[start : start + _EVALUATION_BATCH_SIZE], training=False)
-                for start in range(0, len(x), _EVALUATION_BATCH_SIZE)
-            ]
             as_array = keras_3().ops.convert_to_numpy
+            outputs = []
+            penalty = 0.0
+            for start in range(0, len(x), _EVALUATION_BATCH_SIZE):
+                batch = x[start : start + _EVALUATION_BATCH_SIZE]
+                outputs.append(network(batch, training=False))
+                penalty += sum(float(as_array(term)) for term in network.losses) * len(batch) / len(x)
             masks = [as_array(mask) for mask in map(mask_of, outputs) if mask is not None]
             counted = np.concatenate(masks) if masks else ...
-            return np.concatenate([as_array(part) for part in outputs])[counted], y[counted]
+            return np.concatenate([as_array(part) for part in outputs])[counted], y[counted], penalty
 
     def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int:
         """Return the number of held-out examples on which `evaluate` measures a model."""
@@ -196,10 +197,7 @@ class KerasTrainer(BaseTrainer):
         if task.privacy is not None:
             KerasDPSGD(network, _make_keras_loss(task.loss), task, keras_3().config.backend()).learn(arrays)
             return
-        name, fixed = OPTIMIZERS[task.optimizer]
-        options = {**fixed, **settings_of(task.optimizer, task.settings)}
-        optimizer = getattr(keras_3().optimizers, name)(learning_rate=float(task.learning_rate), **options)
-        network.compile(optimizer=optimizer, loss=_make_keras_loss(task.loss))
+        compile_for_task(keras_3(), network, task)
         drawing = [variable for variable in network.variables if "seed_generator" in variable.path]
         for index, variable in enumerate(drawing):  # dropout and noise
             variable.assign(np.array([seed % (1 << 32), index], np.uint32))
@@ -222,6 +220,24 @@ class KerasTrainer(BaseTrainer):
             raise DataError("a holdout cannot have weights", code="FL-DATA-WEIGHTS")
         x, y = zip(*parts, strict=True)
         return np.concatenate(x), np.concatenate(y)
+
+
+def compile_for_task(keras: Any, network: Any, task: TrainingTask, metrics: list[Any] | None = None) -> None:
+    """Compile a model of Keras 2 or 3 with a task's loss, and a new optimizer with the task's settings."""
+    _require_optimizer(task)
+    name, fixed = OPTIMIZERS[task.optimizer]
+    options = {**fixed, **settings_of(task.optimizer, task.settings)}
+    optimizer = getattr(keras.optimizers, name)(learning_rate=float(task.learning_rate), **options)
+    network.compile(optimizer=optimizer, loss=_make_keras_loss(task.loss, keras), metrics=metrics or None)
+
+
+def _require_optimizer(task: TrainingTask) -> None:
+    if task.optimizer not in OPTIMIZERS:
+        raise ModelError(
+            f"Keras has no optimizer {task.optimizer!r}; known are {', '.join(OPTIMIZERS)}",
+            code="FL-MODEL-OPTION",
+            remedy="Train with TFFTrainer, or ask the creator for a task with one of these.",
+        )
 
 
 @contextmanager
@@ -247,7 +263,7 @@ def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Ite
             variable.regularizer = own
 
 
-def _make_keras_loss(name: str) -> Any:
+def _make_keras_loss(name: str, keras: Any = None) -> Any:
     require_loss(name)
     kind, options = LOSS_CLASSES[name]
-    return getattr(keras_3().losses, kind)(**options)
+    return getattr((keras or keras_3()).losses, kind)(**options)

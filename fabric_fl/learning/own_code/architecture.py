@@ -53,6 +53,7 @@ class Architecture:
         local: The places, among all of the model's arrays, of those that the creator has declared local.
         integers: The type of each array in an update that holds integers or booleans, by its index.
         listing: The names of the arrays that are not sent, for a file's proof. Tasks of 0.5.0 or earlier have none.
+        settings: The checksums of the settings of a Keras model's layers. Tasks of 0.7.0 or earlier have none.
     """
 
     frozen: str = ""
@@ -64,6 +65,7 @@ class Architecture:
     local: tuple[int, ...] = ()
     integers: Mapping[int, str] = field(default_factory=dict)
     listing: Listing = field(default=(), compare=False)  # Keras names the arrays of the same model anew each time.
+    settings: str = field(default="", compare=False)
 
     def to_text(self) -> str:
         """Return this description as the JSON text that a task stores in its `architecture` field."""
@@ -83,12 +85,12 @@ class Architecture:
                 tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles", "local")
             )
             unsent = tuple(map(_parse_unsent_array, fields.get("unsent", ())))
-            frozen, checksums = (str(fields.get(name, "")) for name in ("frozen", "checksums"))
+            frozen, checksums, settings = (str(fields.get(name, "")) for name in ("frozen", "checksums", "settings"))
             patterns = fields.get("chosen", {})
             chosen = {choice: tuple(map(str, patterns[choice])) for choice in CHOICES if choice in patterns}
             integers = {int(index): _parse_type(name).name for index, name in fields.get("integers", {}).items()}
             listing = parse_listing(fields.get("listing", ()))
-            return cls(frozen, statistics, doubles, unsent, checksums, chosen, local, integers, listing)
+            return cls(frozen, statistics, doubles, unsent, checksums, chosen, local, integers, listing, settings)
         except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError, SyntaxError) as error:
             raise ModelError(
                 f"the architecture is not one of `fabric_fl.weights_of`: {error}", code="FL-MODEL-SHAPE"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from functools import partial
@@ -10,16 +11,28 @@ from numbers import Real
 from typing import Any
 
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.learning.errors import OptionError
-from fabric_fl.learning.keras.compiled import FIT_OPTIONS, KerasFit, first_labels, has_own_batches, keras_evaluate
+from fabric_fl.learning.errors import DataError, OptionError
+from fabric_fl.learning.keras.batches import has_own_batches
+from fabric_fl.learning.keras.compiled import (
+    FIT_OPTIONS,
+    KerasFit,
+    first_labels,
+    keras_evaluate,
+    may_lack_test_loss,
+    optimizers_of,
+    weight_penalty,
+)
 from fabric_fl.learning.keras.dataset_arrays import as_constant_arrays
+from fabric_fl.learning.keras.layer_settings import is_users
 from fabric_fl.learning.keras.library import is_keras_model
 from fabric_fl.learning.keras.target_scale import warn_of_large_target
+from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.examples import count_examples
 from fabric_fl.learning.own_code.fit_trainer import CALL, FitTrainer
+from fabric_fl.learning.own_code.local_metrics import loss_name, numbers_in
 from fabric_fl.learning.own_code.models import SharedModel, is_builder
 from fabric_fl.learning.own_code.site import Site
-from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fabric_fl.notices import warn
 from fl_chaincode.records import Task
@@ -28,6 +41,7 @@ logger = logging.getLogger(__name__)
 
 _DEFAULT_OPTIMIZER = ("sgd", "0.1", None)
 _DEFAULT_BATCH_SIZE = 16
+_ADD_TEST_STEP = "Give the model a `test_step` that returns its `loss`."
 
 
 def uses_keras_fit(options: Mapping[str, Any]) -> bool:
@@ -43,6 +57,8 @@ class CompiledTrainer(FitTrainer):
     Each call gives the user's model object back as it was. So the organisations of a simulation need no copies, which
     Keras cannot make of every model.
     """
+
+    _fit_class = KerasFit
 
     def __init__(self, task: Task, site: Site, data: Any, holdout: Any, **options: Any) -> None:
         if isinstance(holdout, Real) and hasattr(data, "element_spec"):
@@ -68,24 +84,27 @@ class CompiledTrainer(FitTrainer):
                 "your callbacks begin anew in each round, and do not see the holdout. For early stopping, give "
                 '`create_task` a rule such as `stop={"patience": 3}`',
             )
-        fit = KerasFit({name: options.pop(name) for name in FIT_OPTIONS if name in options})
+        fit = self._fit_class({name: options.pop(name) for name in FIT_OPTIONS if name in options})
         super().__init__(task, site, data, holdout, fit=fit, **options)
         self._is_borrowed = False
+        self._has_test_loss: bool | None = None  # It is unknown until the model is first measured.
+        self._shares_optimizers = isinstance(options["model"], SharedModel) and len(task.trainers) > 1
 
     def check(self, task: TrainingTask, model: ModelBlob) -> None:
         """Check before the first round that the model is compiled, and warn of settings that have no effect on it."""
         with GLOBAL_RNG_LOCK:
             self._require_compiled(model, "fit")
-        if (task.optimizer, task.learning_rate, task.decay) != _DEFAULT_OPTIMIZER and task.privacy is None:
+        self._warn_of_unused_optimizer(task)
+        super().check(task, model)
+        own = self._cached_user_weights(model).model
+        warn_of_large_target(own.loss, first_labels(self._data))
+        if getattr(getattr(own.optimizer, "inner_optimizer", own.optimizer), "use_ema", False):
             warn(
                 logger,
-                "FL-WARN-NO-EFFECT",
-                "the optimizer, learning rate and decay of %s have no effect, because your model trains as it is "
-                "compiled. Set them in `model.compile`",
-                task.id,
+                "FL-WARN-OPTIMIZER-STATE",
+                "with `use_ema`, Keras replaces the weights by their moving average after every round, so the model "
+                "learns more slowly than in one `fit`. Compile it without `use_ema`",
             )
-        super().check(task, model)
-        warn_of_large_target(self._cached_user_weights(model).model.loss, first_labels(self._data))
         if task.batch_size != _DEFAULT_BATCH_SIZE and has_own_batches(self._data):
             warn(
                 logger,
@@ -97,7 +116,23 @@ class CompiledTrainer(FitTrainer):
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Call Keras's `fit`, and return the update."""
         with self._borrowed(model):
-            return super().train(task, model, seed)
+            before = self._further_steps(model)
+            result = super().train(task, model, seed)
+            if self._further_steps(model) != before:
+                self._shares_optimizers = False  # so that the warning appears only once
+                warn(
+                    logger,
+                    "FL-WARN-OPTIMIZER-STATE",
+                    "the organisations share the optimizers that your model has besides `model.optimizer`, with their "
+                    "momentum and schedules. To train as separate jobs do, pass a function that builds the model and "
+                    "its optimizers, as in `model=build`",
+                )
+            return result
+
+    def holdout_examples(self, task: TrainingTask, model: ModelBlob) -> int | None:
+        """Return the number of held-out examples; None if they cannot be counted."""
+        self._check_test_loss(task, model)
+        return super().holdout_examples(task, model)
 
     def holdout_gradient(self, task: TrainingTask, model: ModelBlob) -> Tensors | None:
         """Return the gradient of the held-out loss; None if it cannot be had."""
@@ -106,9 +141,62 @@ class CompiledTrainer(FitTrainer):
 
     def _evaluate(self, task: TrainingTask, model: ModelBlob) -> Mapping[str, Any] | None:
         with self._borrowed(model):
-            if self._uses_keras_evaluate:
-                self._require_compiled(model, "evaluate")
+            self._check_test_loss(task, model)
             return super()._evaluate(task, model)
+
+    def _check_test_loss(self, task: TrainingTask, model: ModelBlob) -> None:
+        """Stop measuring a model if only its `train_step` knows its loss. Keras would fail, or return a false one."""
+        if not self._uses_keras_evaluate or self._holdout is None or self._has_test_loss is not None:
+            return
+        with self._borrowed(model), seeded(0):
+            self._require_compiled(model, "evaluate")
+            own = self._cached_user_weights(model).model
+            obstacle = self._test_loss_obstacle(task, model, own) if is_users(own.train_step) else ""
+        if obstacle:
+            text = "your model has its own `train_step`, and Keras's `evaluate` %s, so %s gives no scores. %s"
+            warn(logger, "FL-WARN-NO-SCORES", text, obstacle, self.site.name, _ADD_TEST_STEP)
+            self._measure = None
+        elif may_lack_test_loss(own) and not (own.loss or is_users(own.compute_loss)):
+            text = (
+                "your model's held-out loss has only the terms of `add_loss`, and none that its `train_step` adds. %s"
+            )
+            warn(logger, "FL-WARN-METRIC", text, _ADD_TEST_STEP)
+        self._has_test_loss = not obstacle
+
+    def _test_loss_obstacle(self, task: TrainingTask, model: ModelBlob, own: Any) -> str:
+        try:
+            results = numbers_in(super()._evaluate(task, model) or {})
+        except Exception as error:  # The user's model may raise anything.
+            if is_users(own.test_step):
+                raise
+            logger.info("Keras's `evaluate` fails: %s", error)
+            return f"raises {type(error).__name__}"
+        if (name := loss_name(results)) is None:
+            return "returns no `loss`"
+        is_constant = results[name] == 0 or math.isclose(results[name], weight_penalty(own), rel_tol=1e-5)
+        return "does not know its loss" if is_constant and may_lack_test_loss(own) else ""
+
+    def _no_holdout_error(self) -> DataError:
+        if self._has_test_loss is False:
+            return DataError(
+                "only your model's `train_step` knows its loss", code="FL-DATA-HOLDOUT", remedy=_ADD_TEST_STEP
+            )
+        return super()._no_holdout_error()
+
+    def _further_steps(self, model: ModelBlob) -> int:
+        """Return the steps of the optimizers that organisations share. `KerasFit` restores the compiled one's."""
+        shared = optimizers_of(self._cached_user_weights(model).model) if self._shares_optimizers else []
+        return sum(int(as_array(optimizer.iterations)) for optimizer in shared)
+
+    def _warn_of_unused_optimizer(self, task: TrainingTask) -> None:
+        if (task.optimizer, task.learning_rate, task.decay) != _DEFAULT_OPTIMIZER and task.privacy is None:
+            warn(
+                logger,
+                "FL-WARN-NO-EFFECT",
+                "the optimizer, learning rate and decay of %s have no effect, because your model trains as it is "
+                "compiled. Set them in `model.compile`",
+                task.id,
+            )
 
     @contextmanager
     def _borrowed(self, model: ModelBlob) -> Iterator[None]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from fabric_fl.learning.errors import OptionError
@@ -10,7 +10,7 @@ from fabric_fl.learning.keras.compiled import FIT_OPTIONS
 from fabric_fl.learning.own_code.base import OwnCodeTrainer
 from fabric_fl.learning.own_code.client_trainer import ClientTrainer
 from fabric_fl.learning.own_code.compiled_trainer import CompiledTrainer, uses_keras_fit
-from fabric_fl.learning.own_code.fit_trainer import FitTrainer
+from fabric_fl.learning.own_code.fit_trainer import CALL, FitTrainer
 from fabric_fl.learning.own_code.site import Site
 from fl_chaincode.records import Task
 
@@ -25,10 +25,11 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
     """
     given = {name: value for name, value in options.items() if value is not None}
     is_compiled = uses_keras_fit(given)
-    known = (*_OPTIONS, *FIT_OPTIONS) if is_compiled else _OPTIONS
-    if unknown := [name for name in given if name not in known]:
-        if is_compiled:
-            raise OptionError(f"`train` has no option {' or '.join(unknown)}", remedy=_keras_remedy(unknown, given))
+    if is_compiled:
+        require_keras_options(given, (*_OPTIONS, *FIT_OPTIONS))
+    elif given.keys() & FIT_OPTIONS and given.keys().isdisjoint({"model", "fit", "client"}):
+        raise OptionError(f"{task.id} is trained with your own code, and `model` is missing", remedy=CALL)
+    elif unknown := [name for name in given if name not in _OPTIONS]:
         raise OptionError(
             f"{task.id} is trained with your own code, so `{unknown[0]}` would have no effect",
             remedy=f"Apply it in your `fit`. The options of such a task are {', '.join(_OPTIONS)}.",
@@ -42,6 +43,12 @@ def own_code_trainer(task: Task, site: Site, data: Any, holdout: Any, options: M
             remedy="Pass either `client`, or data with `model`, `fit` and `evaluate`.",
         )
     return ClientTrainer(task, site, client)
+
+
+def require_keras_options(given: Mapping[str, Any], known: Collection[str]) -> None:
+    """Raise OptionError for an unknown option. If Keras's `fit` has it, the error says what takes its place."""
+    if unknown := [name for name in given if name not in known]:
+        raise OptionError(f"`train` has no option {' or '.join(unknown)}", remedy=_keras_remedy(unknown, given))
 
 
 def _keras_remedy(unknown: list[str], given: Mapping[str, Any]) -> str:

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import logging
 import math
-import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable
 from typing import Any
 
 import numpy as np
@@ -18,11 +17,10 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.library_lookup import CONTAINERS
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.autodiff import Autodiff, BatchLoss, autodiff_of
-from fabric_fl.learning.own_code.containers import columns_of
+from fabric_fl.learning.own_code.examples import each_batch
 from fabric_fl.learning.own_code.roles import Role
 from fabric_fl.learning.own_code.weights import Weights
 from fabric_fl.learning.seeding import seeded
-from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.notices import warn
 
 logger = logging.getLogger(__name__)
@@ -102,7 +100,7 @@ class HoldoutGradient:
         """Return each batch's loss and number of examples, and the gradient of the mean loss."""
         losses, sizes, total = [], [], 0
         sums: list[Array] = []
-        for batch in _batches(self._holdout, self._count, rows):
+        for batch in each_batch(self._holdout, self._count, rows):
             value, slopes = autodiff.gradient(loss, batch)
             losses.append(value.detach() if hasattr(value, "detach") else value)
             sizes.append(CONTAINERS.count(batch) or 1)
@@ -129,22 +127,3 @@ def _require_complete(weights: Weights, slopes: list[Array]) -> None:
             raise _UnusableError(f"{part.plain_name} has no usable gradient")
     if not any(slope.any() for slope in slopes):
         raise _UnusableError("the gradient is zero")
-
-
-def _batches(data: Any, count: int | None, rows: int) -> Iterator[Any]:
-    """Yield a loader's own batches, or parts of `rows` examples. Data of an unknown form are one batch."""
-    if isinstance(data, list) and data and all(isinstance(item, tuple | Mapping) for item in data):
-        yield from data
-    elif count is None:
-        yield data
-    elif all(hasattr(column, "shape") for column in columns_of(data, count)):
-        for start in range(0, count, rows):
-            yield CONTAINERS.select(data, count, np.arange(start, min(start + rows, count)), is_held_out=True)
-    elif "torch" in sys.modules and isinstance(data, torch.utils.data.Dataset):
-        yield from torch.utils.data.DataLoader(data, rows)
-    elif hasattr(data, "on_epoch_end"):  # a Keras Sequence
-        yield from (data[index] for index in range(len(data)))
-    elif hasattr(data, "batch_sampler") or hasattr(data, "element_spec"):  # a PyTorch loader, or a tf.data.Dataset
-        yield from data
-    else:
-        yield data

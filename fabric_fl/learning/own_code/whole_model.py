@@ -17,6 +17,7 @@ from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.accounting import names_of
 from fabric_fl.learning.own_code.architecture import KIND, Architecture
+from fabric_fl.learning.own_code.copies import warn_if_saved_wrongly
 from fabric_fl.learning.own_code.keras_weights import KerasWeights
 from fabric_fl.learning.own_code.listing import Listed, Listing, list_arrays, listing_of, with_names_of
 from fabric_fl.learning.own_code.models import arrays_by_name, weights_in
@@ -95,6 +96,7 @@ class WholeModel:
     def save_keras(self, path: Path) -> None:
         """Write the file that Keras's `load_model` reads."""
         self._warn_of_local_arrays()
+        warn_if_saved_wrongly(self.model)
         self.model.save(str(path))
 
     @cached_property

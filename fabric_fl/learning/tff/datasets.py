@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import sys
 import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
@@ -18,7 +19,6 @@ from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.scratch_dir import TrainingFolder
 from fabric_fl.learning.tff.reseeding import DatasetGraph
-from fabric_fl.learning.tff.runtime import tensorflow
 from fabric_fl.notices import warn
 from hlf.osutil.portability import memory
 
@@ -33,6 +33,16 @@ def is_dataset(item: Any) -> bool:
     return any(kind.__module__.startswith("tensorflow.") for kind in type(item).__mro__) and hasattr(
         item, "element_spec"
     )
+
+
+def has_plain_examples(dataset: Any) -> bool:
+    """Return whether a `tf.data.Dataset` is known to end, and to yield features and labels of one shape each."""
+    tf = sys.modules["tensorflow"]
+    spec = dataset.element_spec
+    if not isinstance(spec, tuple):  # `Dataset` takes a mapping, or says what is wrong.
+        return True
+    are_plain = all(isinstance(part, tf.TensorSpec) and part.shape[1:].is_fully_defined() for part in spec)
+    return are_plain and bool(dataset.cardinality() != tf.data.INFINITE_CARDINALITY)
 
 
 class Dataset:
@@ -84,7 +94,7 @@ class Dataset:
 
     def _iterate_as_arrays(self, seed: int, rank: int, limit: int | None) -> Iterator[tuple[Array, ...]]:
         """Yield the data set as numpy batches of features, labels and any weights; raise DataError beyond `limit`."""
-        tf = tensorflow()
+        tf = sys.modules["tensorflow"]
         keys, has_batches = self._layout(rank)
         dataset = self._graph.with_seed(seed)
         is_single = not has_batches and not all(self._spec[key].shape.is_fully_defined() for key in keys)
@@ -118,7 +128,9 @@ class Dataset:
             keys: list[Any] = [key for key in _KEYS if key in spec] if {"x", "y"} <= spec.keys() else []
         else:
             keys = list(range(len(spec))) if isinstance(spec, tuple) else []
-        if len(keys) not in (2, 3) or not all(isinstance(spec[key], tensorflow().TensorSpec) for key in keys):
+        if len(keys) not in (2, 3) or not all(
+            isinstance(spec[key], sys.modules["tensorflow"].TensorSpec) for key in keys
+        ):
             raise DataError(
                 "the dataset's elements are neither pairs (features, labels) of tensors nor mappings with x and y",
                 code="FL-DATA-TYPE",

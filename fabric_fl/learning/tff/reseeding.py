@@ -6,13 +6,12 @@ again from that graph.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 from typing import Any
 
 import numpy as np
 from google.protobuf.message import DecodeError
-
-from fabric_fl.learning.tff.runtime import tensorflow
 
 _SEEDS = {"ShuffleDataset": 2, "ShuffleDatasetV3": 2, "ShuffleAndRepeatDatasetV2": 2}
 _SEEDS |= {"RandomDataset": 0, "RandomDatasetV2": 0}
@@ -32,7 +31,7 @@ class DatasetGraph:
     """
 
     def __init__(self, dataset: Any) -> None:
-        tf = tensorflow()
+        tf = sys.modules["tensorflow"]
         self._dataset = dataset
         graph = _graph_of(dataset)
         nodes = [] if graph is None else [*graph.node, *_inner_nodes(graph)]
@@ -50,7 +49,7 @@ class DatasetGraph:
         graph = _graph_of(self._dataset) if self._draws else None  # it holds a copy of the data, so it is not kept
         if graph is None:
             return self._dataset
-        tf = tensorflow()
+        tf = sys.modules["tensorflow"]
         _reseed(graph, np.random.default_rng(seed))
         variant = tf.raw_ops.DatasetFromGraph(graph_def=graph.SerializeToString())
         return tf.data.experimental.from_variant(variant, self._dataset.element_spec)
@@ -58,7 +57,7 @@ class DatasetGraph:
 
 def _graph_of(dataset: Any) -> Any:
     """Return a dataset's graph; None if TensorFlow cannot write it, for example because it holds more than 2 GB."""
-    tf = tensorflow()
+    tf = sys.modules["tensorflow"]
     try:
         written = dataset._as_serialized_graph(external_state_policy=tf.data.experimental.ExternalStatePolicy.IGNORE)
         graph = tf.compat.v1.GraphDef.FromString(written.numpy())
@@ -107,7 +106,7 @@ def _repeats_for_ever(graph: Any) -> bool:
 
 def _reseed(graph: Any, random: np.random.Generator) -> None:
     """Replace, in place, all random seeds and generator states in a data set's graph by values drawn from `random`."""
-    tf = tensorflow()
+    tf = sys.modules["tensorflow"]
     nodes, inner = {node.name: node for node in graph.node}, list(_inner_nodes(graph))
 
     def draw(*shape: int) -> Any:
@@ -140,4 +139,4 @@ def _is_generator_state(constant: Any) -> bool:
     """Return whether a graph's constant node looks like the state of a `tf.random.Generator`: three int64 values."""
     tensor = constant.attr["value"].tensor
     sizes = [axis.size for axis in tensor.tensor_shape.dim]
-    return sizes == [3] and bool(tensor.dtype == tensorflow().int64.as_datatype_enum)
+    return sizes == [3] and bool(tensor.dtype == sys.modules["tensorflow"].int64.as_datatype_enum)

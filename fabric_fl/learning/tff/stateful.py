@@ -68,6 +68,7 @@ def whole_batches(count: int, task: TrainingTask) -> list[npt.NDArray[np.int64]]
     """Return the example indices of each training batch of a stateful recurrent model, for all epochs.
 
     The examples are not shuffled, because the state carries over between batches. An incomplete last batch is dropped.
+    With `steps`, each round continues where the last one ended.
 
     Raises:
         DataError: There are too few examples for one batch.
@@ -76,4 +77,5 @@ def whole_batches(count: int, task: TrainingTask) -> list[npt.NDArray[np.int64]]
         message = f"there are {count} examples, and the stateful model takes batches of {task.batch_size}"
         raise DataError(message, code="FL-DATA-SHAPE", remedy="Give it at least one whole batch.")
     epoch = list(np.arange(count - count % task.batch_size).reshape(-1, task.batch_size))
-    return list(task.batches(lambda epochs: epoch * epochs))
+    first = (task.round - 1) * (task.steps or 0) % len(epoch)
+    return list(task.batches(lambda epochs: (epoch[first:] + epoch[:first]) * epochs))

@@ -1,0 +1,127 @@
+"""Copy a user's model, and accept the copy only if it computes what the original does.
+
+Keras copies a model by saving and loading it, and so loses whatever `get_config` omits. Python's `deepcopy` shares
+functions, so a lambda in a copied PyTorch module still calls the original's layers.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from textwrap import shorten
+from typing import Any
+
+import numpy as np
+
+from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE
+from fabric_fl.learning.own_code.examples import count_without_reading, each_batch
+from fabric_fl.learning.own_code.models import is_builder, weights_in
+from fabric_fl.learning.own_code.settings import checksums_of, differing_settings
+from fabric_fl.learning.own_code.weights import Weights
+from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK, seeded
+from fabric_fl.notices import warn
+
+logger = logging.getLogger(__name__)
+
+_ROWS = 8
+
+
+class _OtherModelError(ValueError):
+    """A library has copied a model without an error, but the copy computes something else."""
+
+
+class _Behaviour:
+    """A model's settings, and its outputs for one batch. Outputs that are random are not compared."""
+
+    def __init__(self, weights: Weights, data: Any = None) -> None:
+        self._settings = checksums_of([*weights.settings(), *weights.loss_settings()])
+        self._batch = _first_batch(data)
+        first, second = self._outputs(weights), self._outputs(weights)
+        self._expected = {name: array for name, array in first.items() if _are_close(array, second.get(name))}
+
+    def require_of(self, copy: Any) -> Any:
+        """Return a copy of the model; raise `_OtherModelError` if it behaves otherwise."""
+        weights = weights_in(copy)
+        if differing := differing_settings([*weights.settings(), *weights.loss_settings()], self._settings):
+            raise _OtherModelError(f"the copy differs in {differing[0]}")
+        outputs = self._outputs(weights)
+        if not all(_are_close(array, outputs.get(name)) for name, array in self._expected.items()):
+            raise _OtherModelError("the copy does not give the original's outputs")
+        return copy
+
+    def _outputs(self, weights: Weights) -> dict[str, Array]:
+        with seeded(0):
+            return weights.trial_outputs(self._batch)
+
+
+def copy_of(model: Any, data: Any = None) -> Any:
+    """Return an independent copy of a model; a function that builds one stays as it is.
+
+    Args:
+        model: The user's model.
+        data: Examples, on whose first batch the copy is compared with the model.
+
+    Raises:
+        ModelError: The model's library cannot copy the model, or the copy computes something else.
+    """
+    if is_builder(model):
+        return model
+    weights = weights_in(model)
+    with GLOBAL_RNG_LOCK:
+        try:
+            copy = weights.copy()
+            return copy if weights.is_copied_exactly() else _Behaviour(weights, data).require_of(copy)
+        except Exception as error:  # whatever the library or the model's own class raises
+            reason = shorten(str(error).partition(". ")[0], 200, placeholder=" …") or type(error).__name__
+            raise ModelError(
+                f"the {type(model).__name__} cannot be copied: {reason}",
+                code="FL-MODEL-OPTION",
+                remedy="Pass a function that builds the model, as in `model=build`.",
+            ) from error
+
+
+def checked_reduction(model: Any) -> tuple[Any, ...]:
+    """Return how to pickle a built Keras model, so that unpickling fails if it gives another model."""
+    with GLOBAL_RNG_LOCK:
+        load, arguments = model.__reduce__()
+        return _load_checked, (load, arguments, _Behaviour(weights_in(model)))
+
+
+def warn_if_saved_wrongly(model: Any) -> None:
+    """Warn if Keras would load another model than the one that it saves, without an error."""
+    try:
+        copy_of(model)
+    except ModelError as error:
+        if isinstance(error.__cause__, _OtherModelError):
+            warn(
+                logger,
+                "FL-WARN-MODEL-FILE",
+                "Keras will load another model from this file than was trained: %s. Build the model with your code and "
+                "load only its weights, or use layers whose `get_config` returns all their settings",
+                error.__cause__,
+            )
+
+
+def _load_checked(load: Callable[..., Any], arguments: Sequence[Any], behaviour: _Behaviour) -> Any:
+    return behaviour.require_of(load(*arguments))
+
+
+def _first_batch(data: Any) -> Any:
+    """Return a few examples; None if they cannot be read, or if reading would use them up."""
+    source = getattr(data, "dataset", data)
+    is_stream = isinstance(source, Iterator) or not hasattr(source, "__len__")
+    with seeded(0), suppress(Exception):  # The user's container may raise anything.
+        return None if is_stream else next(each_batch(data, count_without_reading(data) or len(data), _ROWS))
+    return None
+
+
+def _are_close(expected: Array, given: Array | None) -> bool:
+    if given is None or given.shape != expected.shape:
+        return False
+    if expected.dtype.kind != "f":
+        return np.array_equal(given, expected)
+    largest = np.abs(expected[np.isfinite(expected)]).max(initial=0)
+    return np.allclose(given, expected, rtol=0, atol=OUTPUT_TOLERANCE * largest, equal_nan=True)

@@ -1,0 +1,41 @@
+"""Keras 3 on TensorFlow, with `tf.data`. `tensorflow_keras_cases.py` runs this file."""
+
+import os
+
+import pytest
+from first_keras import FAR, FirstKerasChecks, step_counter, train_drawn_model
+from keras_programs import KerasProgramChecks, TensorFlowChecks
+from network_in_memory import NAMES, network_in_memory
+from own_keras import OwnKerasChecks
+
+
+@pytest.fixture
+def keras():
+    os.environ["KERAS_BACKEND"] = "tensorflow"
+    import keras
+
+    assert (keras.backend.backend(), keras.__version__[0]) == ("tensorflow", "3")
+    return keras
+
+
+class TestKeras3(OwnKerasChecks, FirstKerasChecks, KerasProgramChecks, TensorFlowChecks):
+    pass
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path, caplog):
+    train_drawn_model(keras, seed, tmp_path, caplog)
+
+
+def test_a_described_model_trains_on_a_data_set_that_shuffles(keras, tmp_path):
+    import tensorflow as tf
+
+    data = dict.fromkeys(NAMES, tf.data.Dataset.from_tensor_slices(FAR).shuffle(40).batch(10))
+    with network_in_memory(tmp_path, []) as network:
+        task = network["North"].create_task(
+            "t", step_counter(keras, keras.optimizers.SGD(0.5)), rounds=2, batch_size=10
+        )
+        result = network.train("t", data, holdout=data)
+
+    assert task.model.kind == "keras"
+    assert [row["loss"] for row in result.history] == pytest.approx([48, 46])

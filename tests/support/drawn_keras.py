@@ -63,6 +63,8 @@ class DrawnModel:
         self.is_linear = choose([False, False, True])
         if self.input in ("two inputs", "grey images", "text", "one column") and self.form in ("unbuilt", "subclass"):
             self.form = "functional"  # These inputs need an `Input`.
+        if (self.input, self.extra) == ("one column", "layer norm"):  # A single normalised value is constant.
+            self.is_linear = False
         self.steps = choose([None, None, None, 5, 16])
         self.has_callbacks = choose([False, False, True])
         has_own_step = self.form == "train_step" and self.input != "two inputs"

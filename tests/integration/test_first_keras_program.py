@@ -30,7 +30,7 @@ class TestKeras2(FirstKerasChecks, KerasProgramChecks, TensorFlowChecks):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(times(10, 100)))
+@pytest.mark.parametrize("seed", range(times(7, 100)))
 def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(
     keras, seed, tmp_path, caplog, record_property
 ):

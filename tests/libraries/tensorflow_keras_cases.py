@@ -21,6 +21,6 @@ def test_the_checks_of_keras_hold_on_tensorflow(tmp_path):
     subprocess.run([*uv, "venv", "--python", sys.executable, tmp_path / "venv"], check=True)
     subprocess.run([*uv, "pip", "install", "--python", python, *TENSORFLOW, *locked, "--editable", ROOT], check=True)
 
-    tests = [python, "-m", "pytest", "-q", "-W", "default", "tests/libraries/keras_on_tensorflow.py"]
+    tests = [python, "-m", "pytest", "-q", "-W", "default", "tests/support/keras_on_tensorflow.py"]
 
     assert subprocess.run(tests, cwd=ROOT, check=False).returncode == 0

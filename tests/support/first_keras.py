@@ -5,7 +5,7 @@ import re
 
 import numpy as np
 import pytest
-from drawn_keras import ROUNDS, DrawnModel, assign, float_weights, plain_fedavg, values
+from drawn_keras import BATCH_SIZE, ROUNDS, DrawnModel, assign, float_weights, plain_fedavg, values
 from network_in_memory import NAMES, network_in_memory
 from own_tasks import OwnTask
 
@@ -67,6 +67,10 @@ def train_drawn_model(keras, seed, folder, caplog):
     assert ("Divide the target" in caplog.text) == (drawn.scale >= 1000)
     if said:
         print(f"drawn {seed}: told why not, after {followed}: {drawn}: {said}")
+        if "FL-TRAIN-DIVERGED" in said and "lower the learning rate" in said:
+            history = drawn.build().fit(*data["North"], batch_size=BATCH_SIZE, epochs=ROUNDS, verbose=0).history
+            assert not np.isfinite(history["loss"][-1]), "plain Keras does not diverge"
+            return
         assert drawn.scale >= 1000 or drawn.input == "unscaled columns"
         assert re.search("[Ss]cale the features", said)
         return

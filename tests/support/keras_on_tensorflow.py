@@ -22,7 +22,7 @@ class TestKeras3(OwnKerasChecks, FirstKerasChecks, KerasProgramChecks, TensorFlo
     pass
 
 
-@pytest.mark.parametrize("seed", (3, 6, 9))
+@pytest.mark.parametrize("seed", [3, 6, 9])
 def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(keras, seed, tmp_path, caplog):
     train_drawn_model(keras, seed, tmp_path, caplog)
 

@@ -1,7 +1,7 @@
 """Own code and compiled models with Keras 3."""
 
 import pytest
-from first_keras import FirstKerasChecks, X, train_drawn_model
+from first_keras import FirstKerasChecks, train_drawn_model
 from keras_programs import IN_TURN, ONE_WEIGHT_EACH, KerasProgramChecks, compiled, records_by_round
 from own_keras import OwnKerasChecks
 from own_tasks import OwnTask
@@ -45,15 +45,3 @@ def test_whole_epochs_have_another_order_in_each_round(keras, tmp_path):
         task.update(ONE_WEIGHT_EACH, model=model, seed=1).delta
         != task.update(ONE_WEIGHT_EACH, model=model, seed=2).delta
     )
-
-
-def test_adapted_bins_are_kept_in_the_result(keras, tmp_path):
-    bins = keras.layers.Discretization(num_bins=3)
-    bins.adapt(X)
-    model = compiled(keras, bins, keras.layers.Dense(1))
-    task = OwnTask(tmp_path, model)
-
-    result = task.trainer((X, X[:, 0]), model=model).module(task.training, task.initial)
-
-    assert result is not model
-    assert (result(X) == model(X)).all()

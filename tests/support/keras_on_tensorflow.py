@@ -3,10 +3,11 @@
 import os
 
 import pytest
-from first_keras import FAR, FirstKerasChecks, step_counter, train_drawn_model
-from keras_programs import KerasProgramChecks, TensorFlowChecks
+from first_keras import FAR, FirstKerasChecks, X, step_counter, train_drawn_model
+from keras_programs import KerasProgramChecks, TensorFlowChecks, compiled
 from network_in_memory import NAMES, network_in_memory
 from own_keras import OwnKerasChecks
+from own_tasks import OwnTask
 
 
 @pytest.fixture
@@ -39,3 +40,15 @@ def test_a_described_model_trains_on_a_data_set_that_shuffles(keras, tmp_path):
 
     assert task.model.kind == "keras"
     assert [row["loss"] for row in result.history] == pytest.approx([48, 46])
+
+
+def test_adapted_bins_are_kept_in_the_result(keras, tmp_path):
+    bins = keras.layers.Discretization(num_bins=3)
+    bins.adapt(X)
+    model = compiled(keras, bins, keras.layers.Dense(1))
+    task = OwnTask(tmp_path, model)
+
+    result = task.trainer((X, X[:, 0]), model=model).module(task.training, task.initial)
+
+    assert result is not model
+    assert keras.ops.all(result(X) == model(X))

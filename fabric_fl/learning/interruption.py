@@ -39,6 +39,11 @@ def interruptible(call: Callable[[], _Result], *signals: threading.Event) -> Cal
     return run
 
 
+def can_be_interrupted() -> bool:
+    """Return whether this thread has any signals."""
+    return bool(_signals.get())
+
+
 def is_interrupted() -> bool:
     """Return whether one of this thread's signals is set."""
     return any(signal.is_set() for signal in _signals.get())

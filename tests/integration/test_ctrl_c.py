@@ -30,6 +30,14 @@ def test_tensorflow_federated_ends_its_round(has_noise):
 
 
 @pytest.mark.tff
+def test_a_compiled_model_ends_its_own_fit():
+    model = keras_model()
+    model.compile("adam", "mse")
+
+    check_ctrl_c(fl.weights_of(model), "fit", options={"model": model})
+
+
+@pytest.mark.tff
 def test_a_job_in_the_main_thread_is_interrupted_and_then_finishes():
     with temporary_network(["North"]) as network:
         me = network["North"]

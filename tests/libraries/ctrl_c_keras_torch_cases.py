@@ -20,3 +20,10 @@ def test_keras_3_ends_its_round(has_noise):
     model = keras.Sequential([keras.Input((8,)), keras.layers.Dense(100), keras.layers.Dense(1)])
 
     check_ctrl_c(model, "train_dp_sgd" if has_noise else "train_on_batch", has_noise=has_noise, loss="mse")
+
+
+def test_a_compiled_model_of_keras_3_ends_its_own_fit():
+    model = keras.Sequential([keras.Input((8,)), keras.layers.Dense(1)])
+    model.compile("adam", "mse")
+
+    check_ctrl_c(model, "fit", options={"model": model, "callbacks": [keras.callbacks.TerminateOnNaN()]})

@@ -11,6 +11,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.framework_names import task_metric_name
+from fabric_fl.learning.interruption import can_be_interrupted, raise_if_interrupted
 from fabric_fl.learning.keras.batches import count_batches, data_arguments, is_tf_dataset, part_of_epoch, reshuffled
 from fabric_fl.learning.keras.fingerprint import package_of
 from fabric_fl.learning.keras.layer_settings import is_users, variables_of
@@ -49,6 +50,8 @@ class KerasFit:
         first = earlier_steps // steps_per_epoch  # A callback's schedule counts epochs.
         last = first + epochs
         keras = package_of(model)
+        if can_be_interrupted() and not isinstance(arguments.get("callbacks"), keras.callbacks.CallbackList):
+            arguments["callbacks"] = [_interrupting_callback(keras), *_as_list(arguments.get("callbacks"))]
         with self._own_optimizer_state(model, job, earlier_steps):
             if epochs:
                 if hasattr(keras, "ops") and arguments["shuffle"]:
@@ -79,6 +82,22 @@ class KerasFit:
             self._optimizer_state = [np.array(as_array(variable)) for variable in variables]
         finally:
             _assign(variables, original)
+
+
+def _interrupting_callback(keras: Any) -> Any:
+    """Return a callback that ends `fit` after Ctrl-C in a thread that gets no signals, as in a simulation."""
+
+    class Interrupting(keras.callbacks.Callback):  # type: ignore[misc]
+        def on_train_batch_begin(self, *_: object, **__: object) -> None:
+            raise_if_interrupted()
+
+    callback = Interrupting()
+    callback._supports_tf_logs = True  # Otherwise Keras 2 waits for each step's metrics.
+    return callback
+
+
+def _as_list(callbacks: Any) -> list[Any]:
+    return [callback for _, callback in leaves(callbacks) if callback is not None]
 
 
 def keras_evaluate(batch_size: int, wanted: Collection[str], model: Any, data: Any) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable
 from functools import cached_property
 from os import PathLike
 from pathlib import Path
@@ -10,7 +10,6 @@ from pathlib import Path
 from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.privacy.keys import has_declaring_key
 from fabric_fl.tasks.declarations import possible_digests
-from fl_chaincode.records import Declaration
 
 
 class DataIdentity:
@@ -44,12 +43,11 @@ class DataIdentity:
             _ = self.holdout_digests
         return True
 
-    def hash_if_size_is_declared(self, declarations: Iterable[Declaration]) -> bool:
+    def hash_if_size_is_declared(self, is_declared: Callable[[int], bool]) -> bool:
         """Hash the data that may be those of a declaration; return whether the training data may."""
-        sizes = {each.num_examples for each in declarations}
-        if _may_have_size(self.sources.holdout, sizes):
+        if _may_be_declared(self.sources.holdout, is_declared):
             _ = self.holdout_digests
-        return _may_have_size(self.sources.data, sizes) and bool(self.data_digests)
+        return _may_be_declared(self.sources.data, is_declared) and bool(self.data_digests)
 
     @cached_property
     def data_digests(self) -> tuple[str, ...]:
@@ -66,7 +64,7 @@ def _is_path(data: object) -> bool:
     return isinstance(data, str | PathLike)
 
 
-def _may_have_size(data: object, sizes: set[int]) -> bool:
+def _may_be_declared(data: object, is_declared: Callable[[int], bool]) -> bool:
     features = data[0] if isinstance(data, tuple | list) and data else data
     shape = (len(features),) if isinstance(features, list) else getattr(features, "shape", None)
-    return not isinstance(shape, tuple) or not shape or shape[0] in sizes
+    return not isinstance(shape, tuple) or not shape or is_declared(shape[0])

@@ -40,7 +40,7 @@ class RevocationCheck:
         if not self._has_data:
             return
         if self._identity.hash_files_if_declared():  # The program may later change its arrays in place.
-            self._identity.hash_if_size_is_declared(self._declarations(""))
+            self._identity.hash_if_size_is_declared(self._is_declared_size)
         if purpose is not None and purpose not in self._identity.assumed:
             newest = context.ledger.newest_declaration(context.msp_id, purpose)
             self._identity.assumed[purpose] = () if newest is None or newest.revoked else (newest.digest,)
@@ -82,7 +82,7 @@ class RevocationCheck:
         identity = self._identity
         if not kind_of(self._context.task.model.kind).results or self._file.exists():
             return
-        if identity.hash_files_if_declared() and identity.hash_if_size_is_declared(self._declarations("")):
+        if identity.hash_files_if_declared() and identity.hash_if_size_is_declared(self._is_declared_size):
             write_json(self._file, identity.data_digests, durable=True)
 
     def _first_digests(self) -> list[str]:
@@ -108,6 +108,9 @@ class RevocationCheck:
                     f"`{command_line('participant', 'revoke', each.purpose, str(newest[each.purpose].number))}`."
                 )
         return bool(found)
+
+    def _is_declared_size(self, count: int) -> bool:
+        return any(each.num_examples == count for each in self._declarations(f'"num_examples":{count}', page_size=1))
 
     def _first_revoked(self) -> Declaration | None:
         return next((each for each in self._declarations('"revoked":true', page_size=1) if each.revoked), None)

@@ -284,12 +284,13 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         learnt = [part for _, part in module.parts() if part.requires_grad]
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
         penalty = Penalty(task, [part for _, part in module.parts()])
-        batches = list(task.batches(partial(self._data.shuffled, task.batch_size, seed)))
+        batches = list(unless_interrupted(task.batches(partial(self._data.shuffled, task.batch_size, seed))))
         own = batches if self._ranks is None else [batch[self._ranks.rank :: self._ranks.size] for batch in batches]
         # Micro-batches are read one at a time, to save memory. Each has at least two examples, because batch
         # normalisation cannot train on one.
         parts = [
-            np.array_split(batch, max(1, min(self._accumulate, len(batch) // 2))) if len(batch) else [] for batch in own
+            np.array_split(batch, max(1, min(self._accumulate, len(batch) // 2))) if len(batch) else []
+            for batch in unless_interrupted(own)
         ]
         read = self._data.batches([part for split in parts for part in split])
         for batch, split in zip(batches, parts, strict=True):

@@ -54,7 +54,9 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
     from fabric_fl.network.plan import load
 
     source = click.get_current_context().get_parameter_source
-    if profile is not None and source("home") is not ParameterSource.COMMANDLINE:
+    if source("home") is ParameterSource.COMMANDLINE:
+        profile = None
+    if profile is not None:
         if (around := Home.containing(profile)) is None:
             yield from examine_channel(profile)
             yield from largest_tasks([profile])
@@ -66,7 +68,7 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
     else:
         note = "The network runs on another machine. Start and stop it only there."
         yield Check("this folder", (), notes=(note,))
-        yield from examine_channel(mounted)
+        yield from examine_channel(profile or mounted)
     yield from largest_tasks(place.organisation(member.name) for member in load(place).members)
 
 

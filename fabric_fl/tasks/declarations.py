@@ -83,11 +83,14 @@ def possible_digests(data: Any, private: Path) -> tuple[str, ...]:
     """Return the digests that a declaration of these data could have; none if they cannot be declared."""
     if isinstance(data, tuple | list) and not all(hasattr(each, "shape") or isinstance(each, list) for each in data):
         return ()  # Converting a user's data set would run its code.
+    if data is None:
+        return ()
+    key = declaring_key(private)
     with suppress(Exception):  # Own code may take any object as its data, and each library has its own errors.
         if not isinstance(data, str | os.PathLike):
-            return _digest_and_count(data, declaring_key(private))[:1]
+            return _digest_and_count(data, key)[:1]
         if os.path.isfile(data) or os.path.isdir(data):  # noqa: PTH112, PTH113 - Any text may be given, or a pipe.
-            return _keyed_and_plain_digests(Path(data), declaring_key(private))
+            return _keyed_and_plain_digests(Path(data), key)
     return ()
 
 

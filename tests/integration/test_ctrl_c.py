@@ -1,5 +1,7 @@
 """Ctrl-C ends built-in training in the middle of its round. tests/libraries has PyTorch and Keras 3."""
 
+import itertools
+
 import pytest
 from interrupts import DATA, LONG, check_ctrl_c, ctrl_c_when, is_running, require_nothing_kept
 from network_in_memory import temporary_network
@@ -51,8 +53,11 @@ def test_a_job_in_the_main_thread_is_interrupted_and_then_finishes():
 
 def test_a_worker_process_ends_its_round_and_takes_the_next_call():
     with fl.local_network(["North"], processes=1) as network:
+        network["North"].create_task("short", MLP, rounds=1)
+        network.train("short", {"North": DATA})
         network["North"].create_task("long", MLP, rounds=1, training=LONG)
-        with ctrl_c_when(lambda: is_running("train_and_validate") and is_running("_has_message")):
+        polls = itertools.count()  # The worker has started, so it is training after a second.
+        with ctrl_c_when(lambda: is_running("train_and_validate") and is_running("_has_message") and next(polls) > 20):
             network.train("long", {"North": DATA})
 
         require_nothing_kept(network["North"])

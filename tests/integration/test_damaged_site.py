@@ -312,11 +312,12 @@ def test_a_withdrawal_counts_although_earlier_ones_are_lost_and_the_share_has_no
     assert Approvals(Workspace(PROFILE)).refusal(site.approved).why == "No consent"
 
 
-def test_a_restore_takes_neither_a_laxer_answer_nor_a_decision_with_one_wrong_letter(site):
+@pytest.mark.parametrize("change", [("yes", "no"), ("found", "fount")])
+def test_a_restore_takes_neither_a_laxer_answer_nor_a_decision_with_one_wrong_letter(site, change):
     answers = PROFILE / "private/studies/populations.json"
     answers.write_text(json.dumps({"heart": {"lungs": {"answer": "yes", "found": False}}}))
     site.back_up()
-    answers.write_text(answers.read_text().replace("yes", "no"))
+    answers.write_text(answers.read_text().replace(*change))
     (withdrawal,) = PROFILE.glob("desk/approvals/*/000002.json")
     withdrawal.write_text(withdrawal.read_text().replace('"basis"', '"basit"'))
 

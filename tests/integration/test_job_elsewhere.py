@@ -18,6 +18,7 @@ from fabric_fl.blobs.notes import note_name
 from fabric_fl.jobs.own_problems.served_check import ServedCheck
 from fabric_fl.jobs.store_access import StoreAccess
 from fabric_fl.jobs.stores import own_store, store_of
+from fabric_fl.network.doctor.stores import _check_upload
 from fabric_fl.testing import Network
 from hlf.ca import CAClient
 from hlf.mspdir import write_msp_dir
@@ -104,6 +105,16 @@ def test_partners_read_an_uploading_jobs_signs_of_life_at_the_usual_address(serv
     assert read.read() is None
 
 
+def test_doctor_finds_a_full_quota_also_after_it_has_passed(served, server):
+    node, before = served.settings("org2", store=served.url + OWN), set(served.blobs.glob("?" * 64))
+    assert list(_check_upload(node)) == []
+    assert set(served.blobs.glob("?" * 64)) == before
+
+    change_settings(server, upload_quota_gb=1e-8)
+
+    assert ["cannot upload" in each.problem for each in _check_upload(node)] == [True]
+
+
 def train(served, task, south, **fields):
     """Run a task in which South uses the given folder, and return its result and its warnings about stores."""
     folders, said = [served.network.organization("org1"), south, served.network.organization("org3")], []
@@ -115,7 +126,8 @@ def train(served, task, south, **fields):
             return me.train(task, [0], examples=20, model=MODEL, fit=lambda old, _: {"w": old["w"] + 1}, wait=True)
 
     with ThreadPoolExecutor(3) as pool:
-        return list(pool.map(job, folders))[1], [each for each in said if "does not serve" in each]
+        result = list(pool.map(job, folders))[1]
+    return result, [each for each in said if each.code in ("FL-WARN-UNDELIVERED", "FL-WARN-STORE")]
 
 
 def test_a_job_on_a_copy_is_warned_and_its_result_has_the_cause(served, server):
@@ -123,7 +135,7 @@ def test_a_job_on_a_copy_is_warned_and_its_result_has_the_cause(served, server):
 
     result, warnings = train(served, "copied", copy, rounds=1, patience_s=4)
 
-    assert [each.code for each in warnings] == ["FL-WARN-UNDELIVERED"]
+    assert [each.code for each in warnings if "does not serve" in each] == ["FL-WARN-UNDELIVERED"]
     (problem,) = (each for each in result.problems if each.kind == "undelivered")
     assert problem.members == ("South",)
     assert f"does not serve {copy}/blobs" in problem.finding

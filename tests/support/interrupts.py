@@ -31,20 +31,22 @@ def ctrl_c_when(condition):
     has_ended = threading.Event()
 
     def press():
-        poll_until(lambda: has_ended.is_set() or condition(), 0.05, 300)
+        has_held = poll_until(lambda: has_ended.is_set() or condition(), 0.05, 300)
         if not has_ended.is_set():
             signal.pthread_kill(threading.main_thread().ident, signal.SIGINT)
+        return has_held
 
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     try:
         with ThreadPoolExecutor(1) as user, pytest.raises(KeyboardInterrupt):  # noqa: PT012
-            user.submit(press)
+            pressed = user.submit(press)
             try:
                 yield
             finally:
                 has_ended.set()
     finally:
         signal.signal(signal.SIGINT, before)
+    assert pressed.result(), "the condition never held"
 
 
 def require_nothing_kept(me):

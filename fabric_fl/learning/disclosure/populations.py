@@ -24,7 +24,7 @@ from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, 
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
-from hlf.osutil.json_files import json_object, read_json, write_json
+from hlf.osutil.json_files import read_json, write_json
 
 if TYPE_CHECKING:
     from fabric_fl.tabular.local_table import OwnTable
@@ -306,13 +306,17 @@ def _answers_file(private: Path) -> Path:
 def _stored_answers(private: Path) -> dict[str, dict[str, Mapping[str, Any]]]:
     """Return the data manager's stored answers on whether two patient populations overlap, keyed by both IDs."""
     remedy = "Restore it from a backup. If you delete it, say again which populations have the same patients."
-    return read_json(_answers_file(private), json_object, missing={}, remedy=remedy)
+    return read_json(_answers_file(private), _parse_answers, missing={}, remedy=remedy)
 
 
 def overlapping_pairs(file: Path) -> list[tuple[str, str]]:
     """Return the pairs of populations that may share patients, by a file of answers; or raise DamagedFileError."""
+    answers = read_json(file, _parse_answers)
+    return [(own, other) for own in answers for other, given in answers[own].items() if given["answer"] != _NO]
 
-    def pairs(answers: Mapping[str, Answers]) -> list[tuple[str, str]]:
-        return [(own, other) for own in answers for other, given in answers[own].items() if given["answer"] != _NO]
 
-    return read_json(file, pairs)
+def _parse_answers(stored: Mapping[str, Answers]) -> dict[str, dict[str, Mapping[str, Any]]]:
+    return {
+        own: {other: {"answer": given["answer"], "found": given["found"]} for other, given in answers.items()}
+        for own, answers in stored.items()
+    }

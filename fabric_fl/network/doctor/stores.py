@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import secrets
 import ssl
 import tempfile
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -116,7 +117,8 @@ def _check_upload(settings: ParticipantFile) -> Iterator[Finding]:
     share = GUEST_URL.fullmatch(settings.store)
     if share and share["operator"] == settings.msp_id:
         try:
-            own_store(settings).put(_SAMPLE)
+            store = own_store(settings)
+            store.delete(store.put(secrets.token_bytes(32)).digest)  # A blob that is already there would need no room.
         except BlobStoreError as error:
             yield Finding(f"your jobs cannot upload: {error.message}", error.remedy)
 

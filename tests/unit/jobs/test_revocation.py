@@ -66,6 +66,16 @@ def test_a_running_job_stops_and_a_new_one_rejects_the_revoked_data(me, data, pu
         assert sent(me) == [1]
 
 
+@pytest.mark.parametrize("data", ["march.npz", MARCH], ids=["file", "arrays"])
+def test_a_damaged_key_is_named_and_lets_no_revoked_data_through(me, data):
+    me.declare("care", data)
+    replace_with_april(me)
+    (me.private / "declarations.key").write_text("")
+    with pytest.raises(fl.FabricFLError, match=r"FL-SECRET-DAMAGED: .*declarations\.key"):
+        train(me, data)
+    assert sent(me) == []
+
+
 def test_a_revoked_folder_is_rejected(me, tmp_path):
     (folder := tmp_path / "packed").mkdir()
     np.save(folder / "x.npy", MARCH[0])

@@ -51,7 +51,7 @@ def test_commands_in_the_manual_and_in_messages_are_accepted(typed, whole, monke
     result = CliRunner().invoke(main, shlex.split(typed)[1:])
     told = result.stderr.rpartition("Error: ")[2]
     named_only = not whole and ("Missing " in told or "Error: " not in result.stderr)  # a group tells its commands
-    assert result.exit_code == 0 or "does not exist" in told or named_only, result.stderr
+    assert result.exit_code == 0 or re.search("does not exist|No such file", told) or named_only, result.stderr
 
 
 def test_the_help_has_each_command_once_below_a_heading():

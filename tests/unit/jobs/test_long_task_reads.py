@@ -95,7 +95,8 @@ def test_a_result_reads_each_round_once(played):
 def test_a_journal_searches_for_masked_copies_only_at_the_start_and_at_the_end(tmp_path, monkeypatch):
     def publish(journal, number):
         journal.update_path(number).write_bytes(b"masked")
-        (journal.folder(number) / "update.json").write_text(json.dumps({"base": f"model {number}"}))
+        entry = {"base": f"model {number}", "digest": "", "size": 6, "num_examples": 1, "nonce": ""}
+        (journal.folder(number) / "update.json").write_text(json.dumps(entry))
         journal.forget_masked(f"model {number}")
         journal.keep_masked(number)
         return [int(path.name) for path in (tmp_path / TASK).iterdir() if (path / "masked.safetensors").exists()]

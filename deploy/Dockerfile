@@ -11,7 +11,7 @@ COPY pyproject.toml uv.lock ./
 COPY deploy/check_extras.py deploy/check_extras.py
 RUN uv sync --frozen --no-dev --no-install-workspace --no-cache --compile-bytecode $EXTRAS
 RUN /opt/fabric-fl/bin/python deploy/check_extras.py $EXTRAS
-COPY README.md LICENSE ./
+COPY README.md CHANGELOG.md SECURITY.md SECURITY-ARCHIVE.md LICENSE ./
 COPY chaincode chaincode
 COPY device device
 COPY docs docs

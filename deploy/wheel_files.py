@@ -16,6 +16,7 @@ from typing import Any
 from hatchling.builders.hooks.plugin.interface import BuildHookInterface
 
 _PACKAGES = ("fabric_fl", "hlf", "chaincode/fl_chaincode")
+_LINKED_PAGES = ("CHANGELOG.md", "SECURITY.md", "SECURITY-ARCHIVE.md")  # An upgrade needs them.
 _TABLES = ("FIELDS", "ARGUMENTS")
 _KEYWORDS = """\
 from collections.abc import Callable, Mapping, Sequence
@@ -34,6 +35,7 @@ def with_task_fields(method: Callable[..., Task]) -> _CreateTask: ...
 def manual(root: Path) -> dict[str, str]:
     """Return the text of each page, and of the file that orders them, by its path in the wheel."""
     files = {file.relative_to(root).as_posix(): file for file in root.glob("docs/**/*.md")}
+    files |= {name: root / name for name in _LINKED_PAGES}
     files["docs/site.yml"] = root / "manual" / "site.yml"
     return {f"fabric_fl/{path}": file.read_text("utf-8") for path, file in files.items()}
 

@@ -28,6 +28,7 @@ from fabric_fl.devices import DeviceTrainer
 from fabric_fl.devices.enrolment import add_device
 from fabric_fl.extras import EXTRAS
 from fabric_fl.learning import TrainingTask, describe_mlp
+from manual.links import linked
 
 ROOT = Path(__file__).parents[2]
 UV = Path(sys.executable).with_name("uv")
@@ -163,6 +164,16 @@ def test_an_installation_has_the_manual(base, tmp_path):
     printed = run(base / "fabric-fl", "docs", "glossary", cwd=tmp_path)
 
     assert printed == next((ROOT / "docs").rglob("glossary.md")).read_text()
+
+
+@pytest.mark.parametrize("page", ["docs/operate/upgrading.md", "SECURITY.md"])
+def test_the_wheel_has_every_page_that_an_upgrade_needs(wheels, page):
+    with zipfile.ZipFile(wheels[0]) as wheel:
+        path = f"fabric_fl/{page}"
+        targets = set(linked(path, wheel.read(path).decode()))
+
+        assert targets
+        assert targets <= set(wheel.namelist())
 
 
 @pytest.mark.parametrize("library", templates())

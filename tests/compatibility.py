@@ -45,7 +45,6 @@ SCHEMA = 2
 SUPPORTED = {
     "Hyperledger Fabric": "2.5 LTS, 3.0 and 3.1",
     "Fabric CA": "1.5",
-    "Python": "3.11 and newer; TensorFlow Federated 3.11",
 }
 _MARKS = ("<!-- compatibility -->\n", "<!-- /compatibility -->")
 DEMO = "demo"
@@ -92,7 +91,7 @@ def main() -> int:
         return 2
     run = made(asked)
     before = json.loads(RECORD.read_text())["runs"]
-    minor = ".".join(run["versions"]["Hyperledger Fabric"].split(".")[:2])
+    minor = minor_version(run["versions"]["Hyperledger Fabric"])
     return write({"runs": dict(sorted({**before, minor: run}.items()))}, run["checks"])
 
 
@@ -236,6 +235,10 @@ def table(record: dict[str, Any]) -> str:
     for name, supported in SUPPORTED.items():
         tested = dict.fromkeys(run["versions"][name] for run in runs)
         rows.append(f"| {name} | {', '.join(tested)} | {supported} |")
+    pythons = ", ".join(dict.fromkeys(minor_version(run["versions"]["Python"]) for run in runs))
+    rows.append(
+        f"| Python | {pythons} on Fabric; 3.11 and 3.13 on devnet | 3.11 and newer; TensorFlow Federated 3.11 |"
+    )
     rows.append(
         "| Downloading Fabric | from a mirror; not from the official host | Linux and macOS, x86-64 and ARM64 |"
     )
@@ -251,18 +254,23 @@ def table(record: dict[str, Any]) -> str:
             "",
             *([*failures, ""] if failures else []),
             which_contract(runs, rules_digest()),
-            *filter(None, map(skips, runs)),
-            "[The record](../compatibility.json) has each check;",
-            "[where the engines differ](../reference/devnet.md#what-is-different) is written down.",
+            "[The record](../compatibility.json) has each check, and says which were skipped, and why.",
+            "devnet [differs from Fabric](../reference/devnet.md#what-is-different) in some respects.",
             "",
         ]
     )
 
 
+def minor_version(version: str) -> str:
+    """Return the first two numbers of a version."""
+    return ".".join(version.split(".")[:2])
+
+
 def tested_in_docker(parts: dict[str, Any]) -> str:
     """Return what the page's table says of the engines and images in the records of `make test-docker`."""
-    text = "Engine {Docker Engine}, with images of Fabric {Hyperledger Fabric} that were {Fabric's images}"
-    tested = "; ".join(dict.fromkeys(text.format_map(run["versions"]) for run in parts.values()))
+    text = "Engine {}, with images of Fabric {Hyperledger Fabric} that were {Fabric's images}"
+    used = [run["versions"] for run in parts.values()]
+    tested = "; ".join(dict.fromkeys(text.format(minor_version(each["Docker Engine"]), **each) for each in used))
     checks = [check for run in parts.values() for check in run["checks"]]
     lacking = ", ".join(part for part in DOCKER_PARTS if part not in parts)
     untested = "[no Docker Desktop or ARM64](../operate/docker.md#what-was-tested)"
@@ -271,11 +279,8 @@ def tested_in_docker(parts: dict[str, Any]) -> str:
 
 
 def which_code(runs: Iterable[dict[str, Any]]) -> str:
-    """Return the versions of fabric-fl that runs have tested, each with its commits."""
-    commits: dict[str, list[str]] = {}
-    for run in runs:
-        commits.setdefault(run["fabric-fl"], []).append(run["commit"][:8])
-    return " and ".join(f"fabric-fl {version} at {', '.join(dict.fromkeys(each))}" for version, each in commits.items())
+    """Return the versions of fabric-fl that runs have tested."""
+    return "fabric-fl " + " and ".join(dict.fromkeys(run["fabric-fl"] for run in runs))
 
 
 def shortfall(checks: list[dict]) -> str:
@@ -283,7 +288,7 @@ def shortfall(checks: list[dict]) -> str:
     outcomes = [check["outcome"] for check in checks]
     if "failed" in outcomes:
         return f". **{len(outcomes) - outcomes.count('passed')} of {len(outcomes)} checks did not pass**"
-    return f". The run skipped {count} of its {len(outcomes)} checks" if (count := outcomes.count("skipped")) else ""
+    return ". Some checks were skipped" if "skipped" in outcomes else ""
 
 
 def which_contract(runs: list[dict[str, Any]], present: str) -> str:
@@ -292,15 +297,6 @@ def which_contract(runs: list[dict[str, Any]], present: str) -> str:
     if not earlier:
         return "These runs tested the present contract."
     return f"On Fabric {' and '.join(earlier)}, an earlier version of the contract was tested."
-
-
-def skips(run: dict[str, Any]) -> str:
-    """Return the page's sentence about the checks that a run has skipped; nothing if it skipped none."""
-    counts = [each.get("skipped", 0) for each in run["summary"].values()]
-    if not any(counts):
-        return ""
-    total = sum(sum(each.values()) for each in run["summary"].values())
-    return f"The run on {run['versions']['Hyperledger Fabric']} skipped {sum(counts)} of its {total} checks."
 
 
 def said(run: dict[str, Any]) -> list[str]:

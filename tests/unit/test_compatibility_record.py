@@ -72,7 +72,7 @@ def test_the_tests_on_docker_name_all_that_is_missing_in_one_line(tmp_path, monk
 
 
 @pytest.mark.parametrize(
-    ("other", "said"), [("failed", "**1 of 2 checks did not pass**"), ("skipped", "skipped 1 of its 2 checks")]
+    ("other", "said"), [("failed", "**1 of 2 checks did not pass**"), ("skipped", "Some checks were skipped")]
 )
 def test_the_table_says_if_a_check_of_the_deployment_has_not_passed(other, said):
     checks = [{"outcome": "passed"}, {"outcome": other}]
@@ -82,7 +82,7 @@ def test_the_table_says_if_a_check_of_the_deployment_has_not_passed(other, said)
     table = compatibility.table({"runs": {}, "deployment": run})
 
     assert said in table
-    assert "| Deployment | fabric-fl 1.2.0 at 01234567: " in table
+    assert "| Deployment | fabric-fl 1.2.0: " in table
 
 
 @pytest.mark.parametrize(
@@ -161,15 +161,6 @@ def test_the_table_names_each_version_and_says_no_more_where_all_passed():
     assert "| Hyperledger Fabric | 2.5.16, 3.1.5 | 2.5 LTS, 3.0 and 3.1 |" in said
     assert "- Fabric 3.1.5" in said
     assert "- Fabric 2.5.16" not in said
-
-
-def test_the_table_counts_skipped_checks_although_none_has_failed():
-    def table(**outcomes):
-        run = a_run(summary={"a": outcomes, "b": {"passed": 1}}, digests={}, checks=[])
-        return compatibility.table({"runs": {"3.1": run}})
-
-    assert "The run on 3.1.5 skipped 17 of its 21 checks." in table(passed=3, skipped=17)
-    assert "skipped" not in table(passed=3)
 
 
 def test_a_page_without_marks_is_refused():

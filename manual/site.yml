@@ -106,6 +106,7 @@ nav:
       - extend/custom-trainers.md
       - extend/architecture.md
       - files/CONTRIBUTING.md
+      - files/tests/README.md
   - Reference:
       - reference/api.md
       - reference/warnings.md

@@ -11,7 +11,7 @@ from fabric_fl.ledger.transport import remedy_of
 from fl_chaincode.errors import HELP
 
 ROOT = Path(__file__).parents[2]
-PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [ROOT / "README.md", ROOT / "CONTRIBUTING.md", ROOT / "tests/README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 SOURCES = ("fabric_fl", "chaincode/fl_chaincode", "device/fl_device")
 _BLOCK = re.compile(r"^( *)```(\w*)[^\n]*\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
 _OURS = re.compile(r"`((?:[A-Z_]+=\S+ |cd \S+ && )*fabric-fl [^`…]*)`")

@@ -197,7 +197,7 @@ def test_importing_the_sdk_or_asking_for_help_loads_nothing_heavy():
     assert heavy & set(loaded) == set()
 
 
-PAGES = [*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [*sorted(ROOT.glob("*.md")), ROOT / "tests/README.md", *sorted((ROOT / "docs").rglob("*.md"))]
 
 
 def headings(page):
@@ -231,7 +231,7 @@ def test_every_file_that_a_page_names_is_there(page):
 
 
 @pytest.mark.text
-@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "docs/extend/architecture.md"])
+@pytest.mark.parametrize("page", ["CONTRIBUTING.md", "tests/README.md", "docs/extend/architecture.md"])
 def test_every_source_file_that_a_page_names_without_its_whole_path_is_there(page):
     files = [file.as_posix() for folder in (*OURS, "deploy") for file in (ROOT / folder).rglob("*.py")]
     named = re.findall(r"`([\w/]+\.py)`", (ROOT / page).read_text())

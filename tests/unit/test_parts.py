@@ -63,7 +63,7 @@ def test_no_part_takes_longer_than_its_limit():
 def test_all_files_together_take_no_longer_than_the_limit():
     total = sum(map(parts.seconds, parts.files()))
 
-    assert total <= parts.TOTAL_LIMIT_S, 'Save as much time as you add: see "Keep CI short" in CONTRIBUTING.md.'
+    assert total <= parts.TOTAL_LIMIT_S, 'Save as much time as you add: see "Keep CI short" in tests/README.md.'
 
 
 def test_times_of_a_faster_machine_are_converted_and_a_file_that_has_grown_still_counts():

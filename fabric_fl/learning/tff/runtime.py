@@ -19,6 +19,7 @@ from typing import Any, NamedTuple
 
 from fabric_fl.extras import install_command, tff_platform_problem
 from fabric_fl.learning.errors import LearningUnavailableError
+from fabric_fl.learning.keras.file_format import keep_keras_format
 from fabric_fl.learning.tff import onednn
 from fabric_fl.learning.tff.executor_process import end_executors
 from fabric_fl.learning.tff.lazy_import import postpone, stub_module
@@ -112,6 +113,7 @@ def tensorflow() -> Any:
             import tensorflow as tf
     except ImportError as error:
         raise _tff_not_installed_error(str(error)) from error
+    keep_keras_format()
     return tf
 
 

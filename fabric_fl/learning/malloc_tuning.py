@@ -10,13 +10,19 @@ import ctypes
 import os
 import threading
 
-_M_TRIM_THRESHOLD, _M_MMAP_MAX = -1, -4
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD, _M_MMAP_MAX = -1, -3, -4
 _KEEP_FREED = {_M_MMAP_MAX: 0, _M_TRIM_THRESHOLD: 2**31 - 1}  # Allocate on the heap only, and do not shrink it.
-_DEFAULT = {_M_MMAP_MAX: 65536, _M_TRIM_THRESHOLD: 128 * 1024}
-_MALLOC_VARIABLES = ("MALLOC_MMAP_MAX_", "MALLOC_TRIM_THRESHOLD_", "GLIBC_TUNABLES")
+_KEEP_SMALL = {_M_MMAP_MAX: 65536, _M_MMAP_THRESHOLD: 32 * 2**20, _M_TRIM_THRESHOLD: 64 * 2**20}
+"""The highest thresholds to which glibc adapts by default. After any `mallopt`, it no longer adapts them."""
+_MALLOC_VARIABLES = ("MALLOC_MMAP_MAX_", "MALLOC_MMAP_THRESHOLD_", "MALLOC_TRIM_THRESHOLD_", "GLIBC_TUNABLES")
 
 _lock = threading.Lock()
 _holders = 0
+
+
+def keep_small_blocks() -> None:
+    """Make malloc keep up to 64 MB of freed memory, so that a training step reuses that of the step before."""
+    _apply_malloc_options(_KEEP_SMALL)
 
 
 class KeptMemory:
@@ -42,7 +48,7 @@ class KeptMemory:
     def release(self) -> None:
         """Undo `hold`, which made malloc keep freed memory for reuse.
 
-        When no other `KeptMemory` is held, malloc's defaults are restored and free memory is returned to the kernel.
+        When no other `KeptMemory` is held, free memory is returned to the kernel, and `keep_small_blocks` applies.
         """
         global _holders  # noqa: PLW0603
         with _lock:
@@ -51,15 +57,15 @@ class KeptMemory:
             self._held = False
             _holders -= 1
             if _holders == 0:
-                _apply_malloc_options(_DEFAULT)
+                keep_small_blocks()
 
 
 def _apply_malloc_options(values: dict[int, int]) -> None:
-    """Set glibc's malloc options with `mallopt`; when restoring the defaults, also return free memory to the kernel."""
+    """Set glibc's malloc options with `mallopt`; unless all is to be kept, also return free memory to the kernel."""
     library = ctypes.CDLL(None)
     if not hasattr(library, "mallopt") or any(name in os.environ for name in _MALLOC_VARIABLES):
         return
     for option, value in values.items():
         library.mallopt(option, value)
-    if values is _DEFAULT:
+    if values is _KEEP_SMALL:
         library.malloc_trim(ctypes.c_size_t(0))

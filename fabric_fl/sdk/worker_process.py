@@ -35,6 +35,7 @@ from tblib import pickling_support
 
 from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.learning.interruption import interruptible
+from fabric_fl.learning.malloc_tuning import keep_small_blocks
 from hlf.osutil.portability import is_posix
 
 CHUNK_BYTES = 2**20
@@ -153,6 +154,8 @@ def serve(pipe: Connection, parent: int, start_method: str | None) -> None:
         os.setsid()  # Ctrl-C reaches only the parent, which decides what ends.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     _schedule_as_batch()
+    if sys.platform == "linux":
+        keep_small_blocks()
     _stand_in_for_script()
     # The user's code may start processes as it would in the parent, as PyTorch's `DataLoader` does.
     multiprocessing.set_start_method(start_method, force=True)

@@ -5,6 +5,8 @@ import logging
 import multiprocessing
 import os
 import pickle
+import platform
+import resource
 import signal
 import subprocess
 import sys
@@ -183,6 +185,23 @@ def test_an_array_that_is_mapped_from_a_file_is_not_copied(worker, tmp_path):
 def test_the_copies_of_a_cached_function_share_one_cache(worker):
     build = functools.cache(lambda: os.urandom(8))
     assert run(worker, build) == run(worker, build)
+
+
+@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc has these settings")
+def test_a_training_step_in_a_worker_reuses_the_memory_of_the_step_before():
+    def new_pages():
+        counts = []
+        for _ in range(3):
+            before = resource.getrusage(resource.RUSAGE_SELF).ru_minflt
+            activations = [bytearray(2**20) for _ in range(30)]
+            del activations
+            counts.append(resource.getrusage(resource.RUSAGE_SELF).ru_minflt - before)
+        return counts
+
+    with closing(Worker()) as fresh:
+        first, _, last = run(fresh, new_pages)
+
+    assert last < first / 10
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this scheduling policy")

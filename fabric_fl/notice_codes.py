@@ -173,8 +173,8 @@ MEANINGS = {
     "by position.",
     "FL-WARN-HARMFUL": "A member's updates raise the others' loss. Wrong labels look harmful, but so can correct "
     "records that are unusual.",
-    "FL-WARN-MISFIT": "The model is far worse on one member's held-out records. Other units, columns or codes of "
-    "labels cause that, but so can unusual data or a few outliers.",
+    "FL-WARN-MISFIT": "The model is worse on one member's held-out records than chance explains. Other units, columns "
+    "or codes of labels cause that, but so can unusual data or a few outliers.",
     "FL-WARN-DATA-DIFFER": "A member's own update fits its records far better than the others' do. That is normal if "
     "its records really differ; otherwise, compare units, columns, codes of labels, and vocabularies from `adapt`.",
     "FL-WARN-WORSE-THAN-BEST": "The task's last model has a clearly higher loss than its best one, because of "

@@ -1,4 +1,4 @@
-"""Query the quality of a task's models: which is best, and on whose records they are far worse."""
+"""Query the quality of a task's models: which is best, and on whose records they are worse."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class TaskOutcome:
         outcome: Assessment based on the median of the validators' metrics.
         best: The number of the best model.
         later: How many models came after it, none of which was better.
-        worse: Organisations on whose own records the newest model is far worse than on the others'.
+        worse: Organisations on whose own records the newest model is worse than on the others'.
     """
 
     outcome: Outcome
@@ -35,7 +35,7 @@ class TaskOutcome:
 
 
 def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
-    """Return how good a task's models are, which is best, and on whose records the newest is far worse.
+    """Return how good a task's models are, which is best, and on whose records the newest is worse.
 
     Return None for an analysis, or before any model was measured.
     """
@@ -45,7 +45,7 @@ def task_outcome(reading: Snapshot, task: dict[str, Any]) -> TaskOutcome | None:
 
 @until_next_settlement
 def _assess_models(reading: Snapshot, name: str) -> TaskOutcome | None:
-    """Find a training task's best model, and on whose records the newest is far worse; None if none was measured."""
+    """Find a training task's best model, and on whose records the newest is worse; None if none was measured."""
     spec = require_record(reading, Task, name)
     settled = medians(reading, name)
     result = outcome_of(spec, settled, measurements(reading, name))

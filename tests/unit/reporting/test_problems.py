@@ -59,6 +59,12 @@ def test_a_classifier_is_named_from_a_smaller_factor_than_a_regression():
     assert named(problems_after([1, 1, 1.29], held_out=2000, accuracy=0.5)) == []
 
 
+@pytest.mark.parametrize(("loss", "words"), [(0.65, "is worse on"), (0.95, "is worse on"), (0.96, "is far worse on")])
+def test_a_model_is_called_far_worse_only_from_twice_the_highest_loss_of_the_others(loss, words):
+    (problem,) = problems_after([0.2, 0.48, loss], held_out=2000, accuracy=0.5)
+    assert words in str(problem)
+
+
 def test_one_wrong_record_of_a_nearly_perfect_classifier_names_nobody():
     assert named(problems_after([0.01, 0.01, 0.06], held_out=100, accuracy=0.99)) == []
     assert named(problems_after([1, 1, 1], [0.01, 0.01, 0.06], held_out=100)) == []

@@ -9,7 +9,8 @@ from typing import Any
 ENGINES = {"devnet": "devnet", "fabric": "Hyperledger Fabric"}
 ROUNDS, TIMES = 4, 3
 """A figure of a scored round is the median of `TIMES` runs, and each run gives the mean of `ROUNDS` rounds."""
-FIGURES = TIME, PROCESSOR, TRANSACTIONS, COMMITS = "seconds", "processor seconds", "transactions", "commit transactions"
+FIGURES = ("seconds", "processor seconds", "transactions", "commit transactions", "kB of blocks")
+TIME, PROCESSOR, TRANSACTIONS, COMMITS, BLOCKS = FIGURES
 
 _PART = re.compile(r"scored round of (\d+) on (\w+), batch timeout (\d+) ms")
 _BY_ORGANISATIONS = """\
@@ -18,18 +19,19 @@ _BY_ORGANISATIONS = """\
 All organisations train a tiny model with numpy, and at most seven validate and score, so nearly all of this cost is the
 protocol's. Processor time is that of all jobs and of the whole network. In production, each organisation bears its
 share on its own machine. A figure is the median of {times} runs, each of which gives the mean of {rounds} rounds.
+Every peer keeps the round's blocks, and needs further space for its state and indexes.
 
-| ledger | organisations | time | processor time | for each organisation | transactions | commit transactions |
-|---|--:|--:|--:|--:|--:|--:|
+| ledger | organisations | time | processor time | for each organisation | transactions | commit transactions | blocks |
+|---|--:|--:|--:|--:|--:|--:|--:|
 {rows}"""
 _BY_SIZE = """\
 ## Cost by model size
 
-Three organisations train a dense network on 256 examples each, on devnet and without scores. The times are medians of
-seven or more rounds.
+Three organisations train a dense network on 256 examples each, on devnet. The times are medians of seven or more
+rounds. The largest model is measured only without scores.
 
-| model | a verified round | TensorFlow Federated's simulation |
-|--:|--:|--:|
+| model | a verified round | with scores | TensorFlow Federated's simulation |
+|--:|--:|--:|--:|
 {rows}"""
 _SOURCE = """\
 These costs were measured with version {version}, at commit {commit:.8}, by `python -m bench rounds` and by commands
@@ -50,18 +52,23 @@ def text(parts: Mapping[str, Any], commit: str) -> str:
         rows = (_scored_round(results, engine, count, block_ms) for engine, block_ms, count in cases)
         sections.append(_BY_ORGANISATIONS.format(times=TIMES, rounds=ROUNDS, rows="\n".join(rows)))
     if "rounds" in parts:
-        notes = {size: results[f"round / TFF round, {size} MB"]["note"] for size in (0.1, 1, 10, 100)}
-        rows = ("| {} MB | {} | {} |".format(size, *re.findall(r"\d+ ms", note)) for size, note in notes.items())
+        rows = (_round_of_size(results, f"{size} MB") for size in (0.1, 1, 10, 100))
         sections.append(_BY_SIZE.format(rows="\n".join(rows)))
     if sections:
         sections.append(_SOURCE.format(**next(iter(parts.values()))))
     return "\n\n".join(sections)
 
 
+def _round_of_size(results: Mapping[str, Any], size: str) -> str:
+    plain, simulated = re.findall(r"\d+ ms", results[f"round / TFF round, {size}"]["note"])
+    scored = results.get(f"round with scoring / TFF round, {size}", {"note": ""})["note"].partition(" / ")[0]
+    return f"| {size} | {plain} | {scored} | {simulated} |"
+
+
 def _scored_round(results: Mapping[str, Any], engine: str, count: int, block_ms: int) -> str:
     """Return the table's row for a scored round on one network."""
     part = part_name(engine, count, block_ms)
-    seconds, processor, transactions, commits = (results[f"{part}: {name}"]["value"] for name in FIGURES)
+    seconds, processor, transactions, commits, kilobytes = (results[f"{part}: {name}"]["value"] for name in FIGURES)
     ledger = ENGINES[engine] + (f", batch timeout of {block_ms / 1000:g} s" if block_ms else "")
     times = f"{seconds:.1f} s | {processor:.1f} s | {1000 * processor / count:.0f} ms"
-    return f"| {ledger} | {count} | {times} | {transactions:.0f} | {commits:g} |"
+    return f"| {ledger} | {count} | {times} | {transactions:.0f} | {commits:g} | {kilobytes:.0f} kB |"

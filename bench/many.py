@@ -16,7 +16,6 @@ import sys
 import tempfile
 import threading
 import time
-from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -115,14 +114,16 @@ def _marks(events: Iterable[ChaincodeEvent], numbers: Sequence[int], pids: Mappi
     return marks
 
 
-def _transactions(channel: Channel, first: int, last: int) -> dict[str, int]:
-    """Count the transactions in the blocks from `first` to `last`, and the commit transactions of all but round 1.
+def _transactions(channel: Channel, first: int, last: int) -> dict[str, float]:
+    """Count the size and transactions of the blocks `first` to `last`, and the commit transactions after round 1.
 
     Invalid transactions and copies count, too. A commit that loses a race can be in a block after `last`.
     """
-    counts: Counter[str] = Counter({costs.TRANSACTIONS: 0, costs.COMMITS: 0})
+    counts = dict.fromkeys((costs.TRANSACTIONS, costs.COMMITS, costs.BLOCKS), 0.0)
     with channel.block_events(start_block=first) as blocks:
         for block in islice(blocks, channel.height() - first):
+            if block.header.number <= last:
+                counts[costs.BLOCKS] += block.ByteSize() / 1000
             for envelope in block.data.data:
                 function, *arguments = unpack_transaction(unpack_envelope(envelope).payload.data).spec.input.args
                 counts[costs.TRANSACTIONS] += block.header.number <= last

@@ -11,7 +11,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from bench.fashion import data, report
-from bench.fashion.meter import measure
+from bench.fashion.meter import has_usual_garbage_collection, measure
 from bench.fashion.runs import SERIES, Run
 from bench.fashion.summary import Saved
 from bench.growth import has_fabric
@@ -38,6 +38,9 @@ def main() -> None:
     chosen = [run for run in runs if not given.report and _is_chosen(run, given) and _can_run(run)]
     if chosen and given.results == report.FILE and len(data.load_labels("train", Path(given.folder))) != Run.images:
         parser.error(f"{given.folder} does not hold all of Fashion-MNIST; name another file with --results")
+    for python in {os.environ[_flower_variable(run)] if run.needs_flower else sys.executable for run in chosen}:
+        if given.results == report.FILE and not has_usual_garbage_collection(python):
+            parser.error(f"{python} changes garbage collection, as CI's Pythons do; use an ordinary one, or --results")
     given.results.parent.mkdir(parents=True, exist_ok=True)
     saved = report.read(given.results)
     done = {run.key: 0 if given.again else _times_saved(run, saved) for run in chosen}

@@ -79,6 +79,15 @@ def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, An
             _end(child)
 
 
+def has_usual_garbage_collection(python: str) -> bool:
+    """Return whether a Python starts with the default thresholds of its garbage collector.
+
+    Keras's `fit` leaves a copy of its arrays as garbage, so these thresholds decide how much memory a run needs.
+    """
+    program = ["-c", "import gc; print(gc.get_threshold())"]
+    return subprocess.check_output([python, *program]) == subprocess.check_output([python, "-S", *program])
+
+
 def _follow(answers: IO[str]) -> dict[str, Any]:
     """Wait until a benchmark's child process has finished training; return its time, peak memory and own results.
 

@@ -19,8 +19,7 @@ _HEADLINE = """\
 Ten organisations train on Fashion-MNIST, on two cores, with version {}. Only fabric-fl verifies and scores the rounds;
 it uses devnet, or Fabric where a row says so."""
 _WORKERS = """\
-Between measurements, these ratios have varied by up to a sixth for time and a third for memory.
-We tuned fabric-fl on the Keras job.
+Between measurements, the ratios of time can differ by a sixth. We tuned fabric-fl on these two jobs.
 [Measured](docs/measurements/measured.md) has the method and the command."""
 _JOB = """\
 ## Whole jobs
@@ -30,13 +29,15 @@ them unless they are masked. It runs on devnet, unless a row says otherwise."""
 _JOBS = {
     "Keras": """\
 - **With Keras,** they train a small convolutional network for 20 rounds, as in
-  [`examples/fashion.py`](../../examples/fashion.py). fabric-fl was tuned on this job, and its worker processes have
-  [settings](../../bench/README.md#whole-jobs-on-fashion-mnist) that speed up Keras, which Flower's lack.""",
+  [`examples/fashion.py`](../../examples/fashion.py).""",
     "PyTorch": f"""\
 - **With PyTorch,** they train a larger one for {PYTORCH_ROUNDS} rounds, with loaders, batch normalisation, dropout and
-  Adam. The script is not tuned, but profiling it led to general improvements in fabric-fl's worker processes.""",
+  Adam. The script itself is not tuned.""",
 }
 _JOB_METHOD = """\
+We tuned fabric-fl on these jobs: its worker processes have
+[settings](../../bench/README.md#whole-jobs-on-fashion-mnist) that speed up training, which Flower's lack.
+
 All runs of a job get the same cores, split, first weights and settings. Each organisation holds out 5% of its images.
 The simulations measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs.
 Accuracy is that on the 10,000 test images. A run is timed from the start of its program to its last model, with the

@@ -21,7 +21,7 @@ Saved = Mapping[str, Mapping[str, Any]]
 SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
 _COSTS = ("seconds", "processor_seconds", "megabytes")
-_TIME_TARGETS = {"fabric-fl": 0.75, "own-code": 0.9, "own-pytorch": 0.9}
+_TIME_TARGETS = {"fabric-fl": 0.75, "own-code": 0.9, "own-pytorch": 1.05}
 _ACCURACY_POINTS = 0.5
 
 

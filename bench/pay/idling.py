@@ -211,7 +211,7 @@ def comparison(processes: Executor) -> Iterator[str]:
 
 
 def tables(results: Sequence[Result]) -> Iterator[str]:
-    """Yield the table of docs/measurements/pay-measured.md, and one with the false alarms of each setting."""
+    """Yield a table of what idle members are paid, and one with the false alarms of each setting."""
     tested = [each for each in results if each.setting != MOMENTUM]
     rows = {f"trains once, then sends {sent}": [each for each in tested if each.sent == sent] for sent in FORGED}
     rows["is honest, as are all others"] = [each for each in tested if each.sent is None]

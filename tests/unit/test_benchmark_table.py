@@ -1,6 +1,7 @@
 """bench/README.md shows what was measured."""
 
 import json
+import re
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -65,7 +66,7 @@ def test_a_part_that_is_measured_again_leaves_the_others_as_they_were(tmp_path, 
 def test_the_manual_shows_the_cost_of_rounds_of_one_commit():
     parts = {}
     for commit, *network in [("a", "fabric", 10, 2000), ("b", "fabric", 10, 0), ("a", "devnet", 100, 0)]:
-        name, figures = costs.part_name(*network), zip(costs.FIGURES, (6.04, 4.5, 18, 1.25), strict=True)
+        name, figures = costs.part_name(*network), zip(costs.FIGURES, (6.04, 4.5, 18, 1.25, 240.4), strict=True)
         parts[name] = {
             "commit": commit,
             "version": "0.9.0",
@@ -74,9 +75,9 @@ def test_the_manual_shows_the_cost_of_rounds_of_one_commit():
 
     assert "with version 0.9.0, at commit a," in costs.text(parts, "a")
     assert costs.text(parts, "a").splitlines()[-6:-3] == [
-        "|---|--:|--:|--:|--:|--:|--:|",
-        "| devnet | 100 | 6.0 s | 4.5 s | 45 ms | 18 | 1.25 |",
-        "| Hyperledger Fabric, batch timeout of 2 s | 10 | 6.0 s | 4.5 s | 450 ms | 18 | 1.25 |",
+        "|---|--:|--:|--:|--:|--:|--:|--:|",
+        "| devnet | 100 | 6.0 s | 4.5 s | 45 ms | 18 | 1.25 | 240 kB |",
+        "| Hyperledger Fabric, batch timeout of 2 s | 10 | 6.0 s | 4.5 s | 450 ms | 18 | 1.25 | 240 kB |",
     ]
     assert costs.text(parts, "c") == ""
 
@@ -121,3 +122,12 @@ def test_the_table_of_ten_organisations_divides_their_medians_by_flowers(tmp_pat
         "| `bits=8`, and all ten validate | 16.0 s | 2.00 | 17.0 s | 1.70 |",
     ]
     assert [(result.value, result.holds) for result in measured if result.target] == [(2, False)]
+
+
+def test_no_row_of_figures_is_both_in_the_manual_and_on_a_page_of_the_benchmarks():
+    def rows(folder):
+        text = "\n".join(page.read_text() for page in (results.ROOT / folder).rglob("*.md"))
+        return set(re.findall(r"^\|.*\d\.\d.*", text, re.MULTILINE))
+
+    assert rows("bench")
+    assert rows("bench") & rows("docs") == set()

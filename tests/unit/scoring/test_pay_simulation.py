@@ -1,6 +1,5 @@
 """`make bench-scores` at a small size: whole tasks with real updates, scores and contract."""
 
-import re
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from itertools import permutations
@@ -153,34 +152,6 @@ def test_the_comparison_pays_a_copier_little_and_reports_a_member_that_stops_wor
     assert zeros.findings.idle["Org01MSP"].zero == 4
     assert copies.findings.idle["Org01MSP"].copies >= 3
     assert len(zeros.findings.idle) == len(copies.findings.idle) == 1
-
-
-@pytest.mark.text
-def test_the_figures_of_pay_md_are_those_of_the_comparison():
-    measured = tables.PAGE.read_text()
-    page = (tables.PAGE.parents[2] / "docs/measurements/pay-measured.md").read_text()
-    section = page.partition("## What `merit` pays")[2].partition("\n## ")[0]
-    generated = measured.partition("<!-- shapley -->")[2].partition("<!-- /idling -->")[0]
-
-    (table,) = re.findall(r"(?:^\|.*\n)+", section, re.MULTILINE)
-    assert table in generated
-    assert set(re.findall(r"\d+\.\d+", section)) <= set(re.findall(r"\d+\.\d+", generated))
-
-
-@pytest.mark.text
-@pytest.mark.parametrize(
-    ("part", "page"),
-    [("sites", "pay-measured.md"), ("lengthening", "pay-measured.md")],
-)
-def test_the_manual_has_rows_of_the_benchmarks_table(part, page):
-    generated = tables.PAGE.read_text().partition(f"<!-- {part} -->")[2].partition(f"<!-- /{part} -->")[0]
-    heading, *rows = re.findall(r"^\|.*\n", generated, re.MULTILINE)
-
-    text = (tables.PAGE.parents[2] / "docs/measurements" / page).read_text()
-    shown = text.partition(heading)[2].partition("\n\n")[0] + "\n"
-
-    assert set(shown.splitlines(keepends=True)) <= set(rows)
-    assert shown.count("\n") > 3
 
 
 def test_an_honest_site_whose_updates_keep_their_direction_is_not_said_to_copy():

@@ -63,7 +63,7 @@ class KeptMemory:
 def _apply_malloc_options(values: dict[int, int]) -> None:
     """Set glibc's malloc options with `mallopt`; unless all is to be kept, also return free memory to the kernel."""
     library = ctypes.CDLL(None)
-    if not hasattr(library, "mallopt") or any(name in os.environ for name in _MALLOC_VARIABLES):
+    if not hasattr(library, "gnu_get_libc_version") or any(name in os.environ for name in _MALLOC_VARIABLES):
         return
     for option, value in values.items():
         library.mallopt(option, value)

@@ -37,7 +37,7 @@ def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
 def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     file = tmp_path / "runs.json"
     seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80], "fabric": [150, 130, 170]}
-    seconds |= {"own-pytorch": [95], "flower-pytorch": [100]}
+    seconds |= {"own-pytorch": [110], "flower-pytorch": [100]}
     starts = {"fabric-fl": [10, 5, 10], "fabric": [50, 40, 40]}
     last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83, "flower-pytorch": 0.812}
     for run in (*COMPARISON, *CONVERGENCE):
@@ -52,8 +52,8 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
 
     assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.75) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
     assert "| Keras: fabric-fl, your own `fit` | 0.88 (≤ 0.9) |" in printed
-    assert "| PyTorch: fabric-fl, your own `fit` | 0.95 (≤ 1.05) | 1.00 (≤ 1) | -1.20 (" in printed
-    assert re.findall(r"\| ([\d.]+) \| 1.00 \|", pages["README.md"]) == ["0.75", "0.88", "0.88", "1.88", "0.95"]
+    assert "| PyTorch: fabric-fl, your own `fit` | 1.10 (≤ 1.05, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
+    assert re.findall(r"\| ([\d.]+) \| 1.00 \|", pages["README.md"]) == ["0.75", "0.88", "0.88", "1.88", "1.10"]
     assert "differ from Flower's by up to 1.20 points" in pages["README.md"]
     assert (
         "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times"

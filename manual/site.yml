@@ -52,6 +52,7 @@ nav:
       - start/tutorial-pytorch.md
       - start/tutorial-companies.md
       - start/rounds.md
+      - start/questions.md
   - Train:
       - train/own-code.md
       - train/recipes.md
@@ -62,6 +63,7 @@ nav:
       - train/study.md
       - train/text.md
       - train/early-stopping.md
+      - train/stopping.md
       - train/non-iid.md
       - train/gpus.md
       - train/large-models.md

@@ -21,7 +21,7 @@ OWN_SET_UP = {
 }
 """Guides whose commands need more than an empty folder, such as a running network, other machines or a cluster."""
 
-TESTED_ELSEWHERE = {"custom-trainers", "study"}
+TESTED_ELSEWHERE = {"custom-trainers", "stopping", "study"}
 ONE_SETTING = {"gpus", "large-models", "non-iid", "pay", "poisoning", "secure-aggregation"}
 """Guides that show only the lines to change in a program."""
 

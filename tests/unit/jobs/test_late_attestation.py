@@ -137,3 +137,32 @@ def test_validator_that_misses_a_commit_continues_from_its_journal_and_publishes
         assert ledger.attestation(TASK, model.round, LATE).attestation.result == model.result
         assert own.has(model.digest)
         assert own.has(model.state)
+
+
+def test_a_validator_that_has_scored_a_newer_round_still_attests_the_one_that_it_missed(consortium):
+    trainers = ORGANISATIONS[:2]
+    consortium.create_task(trainers=list(trainers), k=2, min_updates=2, rounds=3, patience_s=600)
+    ledger = consortium.ledgers[LATE]
+
+    class OnlyTwoRounds(FLLedger):
+        def attest(self, task, number, attestation):
+            if number > 2:
+                raise LedgerRefused("FL-TEST-LOST", "this validator has gone")
+            return super().attest(task, number, attestation)
+
+    def has_attested(organisation, number):
+        return (organisation, "attested", number) in consortium.steps
+
+    leaving = OnlyTwoRounds(consortium.ledgers["Org2MSP"]._contract, consortium.chain.events)
+    early = [consortium.participant("Org1MSP"), consortium.participant("Org2MSP", ledger=leaving)]
+    consortium.run(early, until=lambda: has_attested("Org1MSP", 3))
+
+    def await_commit(step, _task, number):
+        if (step, number) == ("attested", 3):
+            once_committed(ledger, 3)
+
+    later = [consortium.participant("Org1MSP"), consortium.participant(LATE, on_step=await_commit)]
+    consortium.run(later, until=lambda: has_attested(LATE, 2))
+
+    assert [number for *step, number in consortium.steps if step == [LATE, "attested"]] == [1, 3, 2]
+    assert ledger.attestation(TASK, 2, LATE).attestation.result == ledger.model(TASK, 2).result

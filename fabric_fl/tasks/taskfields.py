@@ -185,7 +185,7 @@ FIELDS: Mapping[str, TaskField] = {
         "the bits that an update has for each weight: 8 without `masking` or 16 with it, to save traffic and disk",
         otherwise="32",
     ),
-    "max_examples": TaskField("for how many examples an update counts at most", 1_000_000),
+    "max_examples": TaskField("how many examples a trainer may have; with masks, its greatest weight", 1_000_000),
     "metrics": TaskField("what validators measure besides loss and accuracy, such as [auc]", otherwise="nothing else"),
     "worst": TaskField(
         "a model is rejected if its loss is more than so many times that of the previous one", otherwise="no limit"

@@ -12,7 +12,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import asdict, dataclass, field
 from importlib import import_module
-from importlib.metadata import PackageNotFoundError, packages_distributions, version
+from importlib.metadata import Distribution, PackageNotFoundError, distributions, version
 from typing import Any, Self
 
 import numpy as np
@@ -170,7 +170,8 @@ class Recipe:
 
 def versions_of(factory: str) -> dict[str, str]:
     """Return the installed versions of PyTorch and of the package with the function `factory`, by package name."""
-    names = {"torch", *packages_distributions().get(factory.partition(":")[0].partition(".")[0], ())}
+    module = factory.partition(":")[0].partition(".")[0]
+    names = {"torch", *(package.name for package in distributions() if module and _provides(package, module))}
     versions = {}
     for name in sorted(names):
         try:
@@ -178,6 +179,14 @@ def versions_of(factory: str) -> dict[str, str]:
         except PackageNotFoundError:
             continue
     return versions
+
+
+def _provides(package: Distribution, module: str) -> bool:
+    """Python's `packages_distributions` would take a second, because it checks that each installed file exists."""
+    if declared := (package.read_text("top_level.txt") or "").split():
+        return module in declared
+    files = f"\n{package.read_text('RECORD') or ''}"
+    return f"\n{module}/" in files or f"\n{module}." in files
 
 
 def require_same_module(recipe: Recipe, frozen: str, outputs: Array) -> None:

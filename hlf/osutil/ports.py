@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 import json
 import os
-import random
+import secrets
 import socket
 import stat
 import tempfile
@@ -81,7 +81,7 @@ def free_ports(count: int) -> list[int]:
     ports: list[int] = []
     with _reservations() as reservations, ExitStack() as held:
         others = {port for port, (pid, _) in reservations.items() if pid != os.getpid()}
-        for port in random.SystemRandom().sample(_RANGE, len(_RANGE)):
+        for port in _shuffled_ports():
             if len(ports) == count:
                 break
             if port in others:
@@ -96,6 +96,13 @@ def free_ports(count: int) -> list[int]:
             raise OSError(f"{count} free ports were asked for and {len(ports)} found")
         reservations.update(dict.fromkeys(ports, (os.getpid(), time.time())))
     return ports
+
+
+def _shuffled_ports() -> Iterator[int]:
+    """Draw each port only when it is needed, because each draw is a system call."""
+    left = list(_RANGE)
+    while left:
+        yield left.pop(secrets.randbelow(len(left)))
 
 
 def private_directory(parent: str | None = None) -> Path:

@@ -7,6 +7,7 @@ import unicodedata
 
 _INVISIBLE = re.compile("[\u00ad\u200b-\u200f\u202a-\u202e\u2060-\u2064\ufeff\x00]")
 _SIGNS = "%‰°"  # A unit can consist of one of these.
+_ASCII_WORD = re.compile("[a-z0-9$%]+")
 _NEGATIVE = re.compile(r"\(([0-9][0-9.,' ]*)\)|([0-9][0-9.,' ]*)(?<![.,])-")  # "12,-" is a price, not negative
 _WHOLE = re.compile(r"(-?[0-9]+)\.0+")
 
@@ -24,6 +25,8 @@ def heading(text: str) -> str:
 
     Letters, digits, currency symbols and the symbols of units are kept.
     """
+    if text.isascii():
+        return " ".join(_ASCII_WORD.findall(folded(text)))
     kept = (
         char if char.isalnum() or char in _SIGNS or unicodedata.category(char) in ("Sc", "Mn", "Mc") else " "
         for char in folded(text)

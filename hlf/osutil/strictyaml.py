@@ -6,6 +6,7 @@ import json
 import re
 from collections.abc import Iterator
 from decimal import Decimal
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from hlf.osutil.textfile import read_text
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,18}")  # bounded, because `int` rejects thousands of digits
 _EXPONENT = re.compile(r"[+-]?([0-9]{1,20}(\.[0-9]{0,20})?|\.[0-9]{1,20})[eE][+-]?[0-9]{1,2}")
 _NUMBER = re.compile(r"([+-]?(?:[0-9]{1,20}(?:\.[0-9]{0,20})?|\.[0-9]{1,20})(?:[eE][+-]?[0-9]{1,2})?)( ?%)?")
+_CACHED_CHARACTERS = 10_000
 
 
 class Field:
@@ -253,7 +255,7 @@ def loads(text: str, path: str, error_class: type[Exception]) -> Field:
         Exception: An instance of `error_class`, if the text is not YAML or is empty.
     """
     try:
-        node = yaml.compose(text, Loader=yaml.SafeLoader)
+        node = _compose_cached(text) if len(text) <= _CACHED_CHARACTERS else _compose(text)
     except yaml.MarkedYAMLError as error:
         line = error.problem_mark.line + 1 if error.problem_mark else 1
         raise error_class(f"{path}, line {line}: not valid YAML: {error.problem or error.context}") from error
@@ -264,6 +266,15 @@ def loads(text: str, path: str, error_class: type[Exception]) -> Field:
     if node is None:
         raise error_class(f"{path} is empty")
     return Field(node, "", path, error_class)
+
+
+def _compose(text: str) -> yaml.Node | None:
+    node: yaml.Node | None = yaml.compose(text, Loader=yaml.SafeLoader)
+    return node
+
+
+# PyYAML is slow, and programs read the same few documents again and again. No `Field` changes its node.
+_compose_cached = lru_cache(32)(_compose)
 
 
 def load_json(path: Path, error_class: type[Exception]) -> Field:

@@ -38,7 +38,7 @@ def test_a_job_that_also_scores_allocates_little_more_than_three_times_its_model
     north = network["North"]
     north.create_task("scored", fl.weights_of(memory_job.model()), rounds=3, validators=["North"], min_updates=3)
 
-    peak, *_ = peaks_of(network, "scored", {"North": "scores", "South": "fit", "East": "fit"})
+    peak, *_ = peaks_of(network, "scored", {"North": "scores", "South": "unmeasured", "East": "unmeasured"})
 
     assert OWN_ADVANTAGE in north.ledger.attestation("scored", 3, "Org1MSP").opening.metrics
     assert 2 < peak < 3.5

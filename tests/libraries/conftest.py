@@ -1,6 +1,7 @@
 """Settings that the libraries read when they are imported, which child processes inherit, and shared fixtures."""
 
 import os
+import sys
 
 import pytest
 
@@ -12,6 +13,18 @@ os.environ |= {
     "KERAS_BACKEND": "jax",
     "OMP_NUM_THREADS": "1",  # Several organisations and several files of tests share the cores.
 }
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _absent_devices_are_not_seeded():
+    """For each of them, `torch.manual_seed` would format the call stack, which is slow under pytest."""
+    torch = sys.modules.get("torch")
+    with pytest.MonkeyPatch.context() as patch:
+        for name in ("cuda", "mtia", "xpu"):
+            devices = getattr(torch, name, None)
+            if hasattr(devices, "manual_seed_all") and not devices.is_available():
+                patch.setattr(devices, "manual_seed_all", lambda _seed: None)
+        yield
 
 
 @pytest.fixture

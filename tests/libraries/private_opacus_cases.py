@@ -7,6 +7,7 @@ from functools import partial
 import numpy as np
 import pytest
 import torch
+from network_in_memory import temporary_network
 from opacus import PrivacyEngine
 from opacus.accountants import RDPAccountant
 from own_tasks import EXAMPLES, OwnTask
@@ -369,7 +370,7 @@ def test_another_network_without_the_private_folder_cannot_reproduce_the_noise_o
         wrapped.to_standard_module()
 
     def noise(**options):
-        with fl.local_network(["North"]) as local:
+        with temporary_network(["North"]) as local:
             (me := local["North"]).create_task("t", fl.weights_of(wide), rounds=1)
             result = me.train(
                 "t", (torch.zeros(10, 2000), torch.zeros(10).long()), model=wide, fit=with_opacus, **options

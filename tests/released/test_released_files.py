@@ -14,7 +14,7 @@ from versions import OLDEST_AND_NEWEST
 from fabric_fl import Participant, audit
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
-from fabric_fl.testing import Network
+from fabric_fl.testing import FL_CHAINCODE, Network
 from hlf.gateway import connect
 
 
@@ -32,7 +32,8 @@ def expected(version):
 def network(version, tmp_path):
     with tarfile.open(version / "network.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
-    with Network(3, directory=tmp_path, time_limit=90) as started:
+    command = FL_CHAINCODE if version in OLDEST_AND_NEWEST else None  # Separate processes take longer.
+    with Network(3, directory=tmp_path, command=command, time_limit=90) as started:
         yield started
 
 

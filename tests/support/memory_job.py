@@ -8,7 +8,7 @@ import numpy as np
 import fabric_fl as fl
 from fabric_fl.scoring import updates
 
-ARRAYS, LENGTH = 16, 500_000
+ARRAYS, LENGTH = 16, 250_000
 
 
 def model():
@@ -36,7 +36,8 @@ def main(profile, task, form):
         updates.MAX_CACHED_ELEMENTS = 0  # as for a model of more than 64 MB
         options |= {"holdout": np.arange(20), "evaluate": evaluate}
     with fl.connect(profile) as me:
-        tracemalloc.start()
+        if form != "unmeasured":  # Tracing is slow.
+            tracemalloc.start()
         me.train(task, accept=True, **options)
     print(tracemalloc.get_traced_memory()[1] / (4 * ARRAYS * LENGTH))
 

@@ -86,7 +86,8 @@ def covering(seed):
         drawn = ({name: draw.choice(values) for name, values in OPTIONS.items()} | dict(missing[0]) for _ in range(300))
         allowed, wanted = (case for case in drawn if pairs_of(case).isdisjoint(FORBIDDEN)), set(missing)
         best = max(allowed, key=lambda case: len(pairs_of(case) & wanted))
-        missing = [pair for pair in missing if pair not in pairs_of(best)]
+        covered = pairs_of(best)
+        missing = [pair for pair in missing if pair not in covered]
         yield best
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from release_variants import variants
 
 import fabric_fl as fl
 from fabric_fl.learning.registry import CROSSED, KINDS
@@ -94,7 +95,7 @@ def test_this_file_has_a_case_for_every_kind():
     assert {*KINDS, *CROSSED} == {*ANALYSES, *LINKED, "keras", "numpy-mlp", "weights", "torch", *others}
 
 
-@pytest.mark.parametrize("kind", ANALYSES)
+@pytest.mark.parametrize("kind", variants(ANALYSES, in_ci=ANALYSES.keys() - {"linear", "poisson", "cox"}))
 def test_an_analysis_passes(tmp_path, kind):
     target, options, expected = ANALYSES[kind]
 
@@ -103,7 +104,7 @@ def test_an_analysis_passes(tmp_path, kind):
     assert passed[kind] == expected
 
 
-@pytest.mark.parametrize("kind", LINKED)
+@pytest.mark.parametrize("kind", variants(LINKED, in_ci=["crossed-linear"]))
 def test_a_linked_analysis_passes(tmp_path, kind):
     target, people, file = LINKED[kind], "records: 1100\npeople: {patient: patient}", table(tmp_path, 0, 1100)
     north = schema(tmp_path / "north.yaml", [target], "from: North", people, f"target: {target}")
@@ -128,6 +129,7 @@ def test_a_masked_network_passes_with_its_counts_and_its_benefit(tmp_path):
 
 
 @pytest.mark.tff
+@pytest.mark.release  # CI has these exports in test_models_export.py.
 def test_keras_passes(tmp_path):
     passed = check_on_tables(tmp_path, {"kind": "keras", "hidden": 2}, "died", 0.2)
 

@@ -72,7 +72,9 @@ def assert_forgeries_are_named(printed: str) -> None:
     assert "FAILS: round 6 of leaves: the update of North is not" in printed
 
 
-@pytest.mark.parametrize("library", [pytest.param("tff", marks=pytest.mark.tff), "numpy"])
+@pytest.mark.parametrize(
+    "library", [pytest.param("tff", marks=pytest.mark.tff), pytest.param("numpy", marks=pytest.mark.release)]
+)
 def test_in_the_demo_all_gain_the_careless_garden_is_named_and_forgeries_fail(
     library: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -8,6 +8,7 @@ from first_keras import FAR, FirstKerasChecks, X, step_counter, train_drawn_mode
 from keras_programs import KerasProgramChecks, TensorFlowChecks
 from network_in_memory import network_in_memory
 from own_tasks import OwnTask
+from release_variants import variants
 from scipy.sparse import csr_matrix
 from soaking import times
 
@@ -30,7 +31,7 @@ class TestKeras2(FirstKerasChecks, KerasProgramChecks, TensorFlowChecks):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", range(times(7, 100)))
+@pytest.mark.parametrize("seed", variants(range(times(7, 100)), in_ci=[2, 3]))
 def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(
     keras, seed, tmp_path, caplog, record_property
 ):

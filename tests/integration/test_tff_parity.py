@@ -2,6 +2,7 @@
 
 import numpy as np
 import pytest
+from release_variants import variants
 from soaking import SOAKING
 from tff_tasks import client_dataset, data, keras_model, task_of
 
@@ -87,7 +88,7 @@ def assert_training_moved_the_weights(weights, description):
     assert max(moved) > 0.01
 
 
-@pytest.mark.parametrize("optimizer", OPTIMIZERS)
+@pytest.mark.parametrize("optimizer", variants(OPTIMIZERS, in_ci=["sgd", "adam"]))
 def test_a_round_of_three_organisations_equals_tffs(tmp_path, optimizer):
     description = describe_keras_model(keras_model(), "binary_crossentropy")
     task = task_of(description, optimizer=optimizer, learning_rate="0.05")
@@ -138,7 +139,9 @@ def update_of_client_work(task, description, pair, seed):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("optimizer", OPTIMIZERS if SOAKING else ("sgd", "adam", "adagrad"))
+@pytest.mark.parametrize(
+    "optimizer", variants(OPTIMIZERS if SOAKING else ("sgd", "adam", "adagrad"), in_ci=["adagrad"])
+)
 def test_an_update_is_that_of_tffs_client_work(optimizer, record_property):
     record_property("count", 1)
     description = describe_keras_model(keras_model(), "binary_crossentropy")
@@ -149,7 +152,7 @@ def test_an_update_is_that_of_tffs_client_work(optimizer, record_property):
     assert np.abs(ours.flat()).max() > 0.01
 
 
-@pytest.mark.parametrize("optimizer", ["adam", "yogi"])
+@pytest.mark.parametrize("optimizer", variants(["adam", "yogi"], in_ci=["yogi"]))
 def test_both_values_of_path_give_the_same_update(optimizer):
     description = describe_keras_model(keras_model(), "binary_crossentropy")
     task = task_of(description, optimizer=optimizer)

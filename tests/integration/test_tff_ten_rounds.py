@@ -96,7 +96,8 @@ def accuracy(task: Task, weights: Sequence[np.ndarray]) -> float:
 
 
 EVERY_CASE = [(step, k) for step in STEPS for k in (2, 3)]
-CASES = EVERY_CASE if SOAKING else [("fedavg", 2), ("fedavg", 3), ("fedadagrad", 2), ("fedadam", 3)]
+USUAL_CASES = [("fedavg", 2), ("fedavg", 3), pytest.param("fedadagrad", 2, marks=pytest.mark.release), ("fedadam", 3)]
+CASES = EVERY_CASE if SOAKING else USUAL_CASES
 
 
 @pytest.mark.soak

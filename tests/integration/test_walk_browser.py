@@ -204,6 +204,7 @@ def join(stack, window, folder, inviting, agreeing):
 
 
 @pytest.mark.filterwarnings("ignore")  # of statsmodels
+@pytest.mark.release  # CI has a shorter walk in test_participation_browser.py.
 def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path):
     import statsmodels.formula.api as smf
 

@@ -18,7 +18,8 @@ MAX_DEPTH = 16
 def encode(value: Any) -> bytes:
     """Encode a value made of dict, list, tuple, str, int, bool and None as canonical JSON; else raise `FLError`."""
     _check_canonical_value(value, 0)
-    return _ENCODER.encode(value).encode()
+    text = json.dumps(value, ensure_ascii=False, allow_nan=False, sort_keys=True, separators=(",", ":"))
+    return text.encode()
 
 
 def decode(data: str | bytes) -> Any:
@@ -81,10 +82,6 @@ def _dict_without_duplicate_keys(pairs: Sequence[tuple[str, Any]]) -> dict[str, 
     return value
 
 
-# The limit on the depth already rules out cycles.
-_ENCODER = json.JSONEncoder(
-    ensure_ascii=False, check_circular=False, allow_nan=False, sort_keys=True, separators=(",", ":")
-)
 _DECODER = json.JSONDecoder(
     object_pairs_hook=_dict_without_duplicate_keys,
     parse_int=_parse_json_integer,

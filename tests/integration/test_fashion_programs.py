@@ -35,7 +35,6 @@ def folder(tmp_path):
     return tmp_path
 
 
-@pytest.mark.release  # CI trains on these images in the example below.
 @pytest.mark.soak
 def test_a_run_is_measured_once_and_saved(folder):
     names = ["fabric-fl", *(["tff", "steps", "masked", "own-code", "keras"] if SOAKING else [])]

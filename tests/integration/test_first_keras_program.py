@@ -31,7 +31,7 @@ class TestKeras2(FirstKerasChecks, KerasProgramChecks, TensorFlowChecks):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("seed", variants(range(times(7, 100)), in_ci=[2, 3]))
+@pytest.mark.parametrize("seed", variants(range(times(7, 100)), in_ci=[1, 3]))
 def test_a_drawn_model_comes_close_to_plain_fedavg_or_its_user_is_told_why_not(
     keras, seed, tmp_path, caplog, record_property
 ):

@@ -87,7 +87,6 @@ def test_tensorflow_draws_anew_in_each_round_and_repeats_its_eager_numbers_for_a
     assert eager[3] == eager[1]
 
 
-@pytest.mark.release  # CI trains such models in test_first_keras_program.py.
 def test_the_own_keras_example_runs(keras, capsys):
     runpy.run_path(str(EXAMPLES / "own_keras.py"))
 

@@ -40,7 +40,6 @@ def test_four_separate_jobs_do_the_study_in_at_most_60_lines(folder, engine):
     assert np.mean(accuracies) > 0.6
 
 
-@pytest.mark.release  # CI runs this study as separate jobs.
 def test_the_simulation_measures_each_clinics_model_in_each_clinic(folder):
     with Shell(folder) as shell:
         (printed,) = shell.follow(PAGE.steps[-1:]).values()

@@ -112,7 +112,7 @@ def restored(committed: Mapping[str, Any], tmp_path_factory: pytest.TempPathFact
     return restored
 
 
-@pytest.mark.release
+@pytest.mark.release  # CI restores FedAvgM's state in test_models_export.py.
 @pytest.mark.soak
 @pytest.mark.parametrize("step", TRIED)
 def test_weights_and_state_are_the_committed_ones(
@@ -139,7 +139,7 @@ def test_weights_and_state_are_the_committed_ones(
         assert max(float(sent[beta]) for beta in ("beta_1", "beta_2")) ** answer["server"]["step"] < 2.0**-25
 
 
-@pytest.mark.release
+@pytest.mark.release  # CI restores FedAvgM's state in test_models_export.py.
 @pytest.mark.soak
 @pytest.mark.parametrize("step", TRIED)
 def test_the_next_round_is_the_server_step_that_validators_take(

@@ -204,10 +204,8 @@ def join(stack, window, folder, inviting, agreeing):
 
 
 @pytest.mark.filterwarnings("ignore")  # of statsmodels
-@pytest.mark.release  # CI has a shorter walk in test_participation_browser.py.
-def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path):
-    import statsmodels.formula.api as smf
-
+@pytest.mark.parametrize("results", [1, pytest.param(2, marks=pytest.mark.release)])
+def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path, results):
     (guest := tmp_path / "guest").mkdir()
     ward, mistyped, corrected, french = hiv_tables(tmp_path)
     with ExitStack() as stack:
@@ -256,6 +254,10 @@ def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path):
         luke.types("Who are these patients?", "Women with breast cancer")
         luke.opens("Next: choose organisations")
         luke.opens("Send the question")
+        if results == 1:  # Answering the second question repeats the pages of the first.
+            return
+        import statsmodels.formula.api as smf
+
         luke.opens("Take part")
         for site, manager in enumerate((doctor, south, east)):
             manager.takes_part(cancer_table(tmp_path, site))

@@ -17,7 +17,7 @@ os.environ |= {
 
 @pytest.fixture(scope="module", autouse=True)
 def _absent_devices_are_not_seeded():
-    """For each of them, `torch.manual_seed` would format the call stack, which is slow under pytest."""
+    """Keep `torch.manual_seed` from formatting the call stack for each absent device, which is slow under pytest."""
     torch = sys.modules.get("torch")
     with pytest.MonkeyPatch.context() as patch:
         for name in ("cuda", "mtia", "xpu"):

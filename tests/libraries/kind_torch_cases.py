@@ -1,7 +1,6 @@
 """The kind `torch` passes `check_kind`."""
 
 import numpy as np
-import pytest
 
 from fabric_fl.learning import allowing
 from fabric_fl.testing import check_kind
@@ -9,7 +8,6 @@ from fabric_fl.testing import check_kind
 FACTORY = "torch.nn:Linear"
 
 
-@pytest.mark.release  # CI has these exports in torch_cases.py and saved_keras_torch_cases.py.
 def test_torch_passes():
     x = np.random.default_rng(0).normal(size=(3, 40, 3)).astype(np.float32)
     data = {name: (own, own[:, :1]) for name, own in zip(["North", "South", "East"], x, strict=True)}

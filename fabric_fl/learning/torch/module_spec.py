@@ -182,7 +182,7 @@ def versions_of(factory: str) -> dict[str, str]:
 
 
 def _provides(package: Distribution, module: str) -> bool:
-    """Python's `packages_distributions` would take a second, because it checks that each installed file exists."""
+    # Python's `packages_distributions` would take a second, because it checks that each installed file exists.
     if declared := (package.read_text("top_level.txt") or "").split():
         return module in declared
     files = f"\n{package.read_text('RECORD') or ''}"

@@ -1,4 +1,4 @@
-"""Headers compare equal, whichever characters they contain besides their words."""
+"""Headers in ASCII are normalised by the same rules as other headers."""
 
 from fl_device.words import heading
 

@@ -8,7 +8,7 @@ import numpy as np
 import fabric_fl as fl
 from fabric_fl.scoring import updates
 
-ARRAYS, LENGTH = 16, 250_000
+ARRAYS, LENGTH = 16, 500_000
 
 
 def model():

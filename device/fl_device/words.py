@@ -25,7 +25,7 @@ def heading(text: str) -> str:
 
     Letters, digits, currency symbols and the symbols of units are kept.
     """
-    if text.isascii():
+    if text.isascii():  # This gives the same result as the general rule below, but more quickly.
         return " ".join(_ASCII_WORD.findall(folded(text)))
     kept = (
         char if char.isalnum() or char in _SIGNS or unicodedata.category(char) in ("Sc", "Mn", "Mc") else " "

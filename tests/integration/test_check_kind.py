@@ -129,7 +129,7 @@ def test_a_masked_network_passes_with_its_counts_and_its_benefit(tmp_path):
 
 
 @pytest.mark.tff
-@pytest.mark.release  # CI checks the network above, and exports Keras models in test_models_export.py.
+@pytest.mark.release  # CI checks the kind numpy-mlp, and exports Keras models in test_models_export.py.
 def test_keras_passes(tmp_path):
     passed = check_on_tables(tmp_path, {"kind": "keras", "hidden": 2}, "died", 0.2)
 

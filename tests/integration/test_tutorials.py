@@ -34,7 +34,7 @@ def follow_keras_tutorial(folder, engine):
     (folder / ".venv").symlink_to(Path(sys.prefix))
 
     with own_network(folder), Shell(folder) as shell:
-        if engine == "devnet":  # The digits example, in test_core_alone.py, imports TensorFlow itself.
+        if engine == "devnet":  # This saves time. test_core_alone.py tests a fresh start of TensorFlow.
             shell.preload("tensorflow")
         return shell.follow(steps, BY_CHANCE)
 

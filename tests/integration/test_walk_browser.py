@@ -254,6 +254,7 @@ def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path, resu
         luke.types("Who are these patients?", "Women with breast cancer")
         luke.opens("Next: choose organisations")
         luke.opens("Send the question")
+        luke.page.get_by_role("button", name="Take part").first.wait_for()
         if results == 1:  # Answering the second question repeats the pages of the first.
             return
         import statsmodels.formula.api as smf

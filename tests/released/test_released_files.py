@@ -32,7 +32,8 @@ def expected(version):
 def network(version, tmp_path):
     with tarfile.open(version / "network.tar.xz") as archive:
         archive.extractall(tmp_path, filter="data")
-    command = FL_CHAINCODE if version in OLDEST_AND_NEWEST else None  # Separate processes take longer.
+    # Without a command, the contract runs inside devnet, which is quicker than separate processes.
+    command = FL_CHAINCODE if version in OLDEST_AND_NEWEST else None
     with Network(3, directory=tmp_path, command=command, time_limit=90) as started:
         yield started
 

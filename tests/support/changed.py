@@ -18,12 +18,13 @@ import subprocess
 import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from functools import cache
+from functools import cache, lru_cache
 from itertools import chain, zip_longest
 from pathlib import Path
 
 import parts
 from file_by_file import PRODUCT
+from source_statements import statements
 
 ROOT = Path(__file__).parents[2]
 LIMIT_S = 120
@@ -43,7 +44,7 @@ def modules() -> dict[str, Path]:
     return known
 
 
-@cache
+@lru_cache(maxsize=50)  # All trees together would slow down each garbage collection.
 def tree(path: Path) -> ast.Module:
     return ast.parse(path.read_text())
 
@@ -55,7 +56,7 @@ def origin(module: str, name: str) -> str:
         return f"{module}.{name}"
     path = modules().get(module)
     if path is not None and path.name == "__init__.py":
-        for node in ast.walk(tree(path)):
+        for node in statements(tree(path)):
             if isinstance(node, ast.ImportFrom) and node.module and name in (alias.name for alias in node.names):
                 return origin(node.module, name)
     return module
@@ -63,23 +64,21 @@ def origin(module: str, name: str) -> str:
 
 def named(top: ast.AST) -> Iterator[str]:
     """Yield the modules that are imported below a node, but for those that only type checkers import."""
-    todo = [top]
-    while todo:
-        node = todo.pop()
-        if isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING":
-            continue
+    for node in statements(top, _is_for_type_checkers):
         if isinstance(node, ast.Import):
             yield from (alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom) and node.module:
             yield from (origin(node.module, alias.name) for alias in node.names)
-        elif isinstance(node, ast.Constant) and re.fullmatch(r"fabric_fl\.cli\.[\w.]+:\w+", str(node.value)):
-            yield str(node.value).partition(":")[0]
-        todo += ast.iter_child_nodes(node)
+
+
+def _is_for_type_checkers(node: ast.AST) -> bool:
+    return isinstance(node, ast.If) and isinstance(node.test, ast.Name) and node.test.id == "TYPE_CHECKING"
 
 
 @cache
 def used(path: Path) -> frozenset[Path]:
-    return files(named(tree(path)))
+    commands = re.findall(r'"(fabric_fl\.cli\.[\w.]+):\w+"', path.read_text())
+    return files([*named(tree(path)), *commands])
 
 
 def files(imported: Iterable[str]) -> frozenset[Path]:
@@ -93,7 +92,8 @@ def files(imported: Iterable[str]) -> frozenset[Path]:
 def needed(test: Path) -> set[Path]:
     """Return all files without which a test cannot run."""
     settings = {path for folder in test.parents if (path := folder / "conftest.py").exists()}
-    taken = {node.arg for node in ast.walk(tree(test)) if isinstance(node, ast.arg)}
+    functions = (node for node in statements(tree(test)) if isinstance(node, ast.FunctionDef))
+    taken = {parameter.arg for function in functions for parameter in function.args.args}
     todo, seen = [test, *(path for setting in settings for path in fixtures(setting, taken))], settings
     while todo:
         path = todo.pop()

@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from library_counts import libraries_of
 from locked_extras import listed
+from source_statements import statements
 
 import fabric_fl
 from fabric_fl.extras import LISTS
@@ -244,7 +245,7 @@ def test_every_name_that_tests_and_benchmarks_import_exists():
     """Many of them run only with Fabric's binaries, and would reveal a moved name much later."""
     for folder in ("tests", "bench", "demo", "examples"):
         for file in {*(ROOT / folder).rglob("*.py")} - {*ROOT.glob("tests/libraries/flower_*")}:  # These need flwr.
-            for node in ast.walk(ast.parse(file.read_text())):
+            for node in statements(ast.parse(file.read_text())):
                 ours = isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] in PACKAGES
                 for name in node.names if ours else ():
                     module = importlib.import_module(node.module)

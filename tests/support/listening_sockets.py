@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import os
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
@@ -33,15 +34,16 @@ class Socket:
         return f"{self.protocol} [{self.host}]:{self.port} of `{self.command}`"
 
 
-def with_descendants(pids: Iterable[int]) -> list[int]:
-    """Return these processes and all their descendants, the oldest first."""
-    parents, started = {}, {}
-    for folder in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError, IndexError):  # It has ended.
-            fields = (folder / "stat").read_bytes().rpartition(b") ")[2].split()
-            started[int(folder.name)] = int(fields[19])
-            parents[int(folder.name)] = int(fields[1])
-    found = parents.keys() & pids
+def marked_and_descendants(pids: Iterable[int], mark: str) -> list[int]:
+    """Return those processes whose environment has `mark`, as NAME=value, and their descendants, the oldest first."""
+    parents, started, found = {}, {}, set()
+    for pid in pids:
+        with suppress(OSError, IndexError):  # It has ended, or belongs to another user.
+            fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2].split()
+            started[pid] = int(fields[19])
+            parents[pid] = int(fields[1])
+            if mark.encode() in Path(f"/proc/{pid}/environ").read_bytes().split(b"\0"):
+                found.add(pid)
     while children := {pid for pid, parent in parents.items() if parent in found} - found:
         found |= children
     return sorted(found, key=started.__getitem__)
@@ -66,9 +68,9 @@ def listening(pids: Iterable[int]) -> list[Socket]:
 
 
 def _socket_inodes(process: Path) -> Iterator[int]:
-    for descriptor in (process / "fd").iterdir():
+    for descriptor in list(os.scandir(process / "fd")):
         with suppress(OSError):  # It was closed.
-            if (target := str(descriptor.readlink())).startswith("socket:["):
+            if (target := os.readlink(descriptor)).startswith("socket:["):  # noqa: PTH115 -- several times as fast
                 yield int(target.removeprefix("socket:[").removesuffix("]"))
 
 

@@ -59,7 +59,7 @@ class Family:
 
     def ticks(self) -> int:
         """Take a sample, and return the processor time of the living and the ended processes."""
-        present = {int(name) for name in os.listdir(_PROC) if name.isdigit()}  # noqa: PTH208 -- three times as fast
+        present = all_pids()
         self._strangers &= present
         living: dict[int, Sample] = {}
         for pid in sorted(present - self._strangers):
@@ -84,6 +84,10 @@ class Family:
             return self._mark in (_PROC / str(pid) / "environ").read_bytes()
         except PermissionError:
             return False
+
+
+def all_pids() -> set[int]:
+    return {int(name) for name in os.listdir(_PROC) if name.isdigit()}  # noqa: PTH208 -- three times as fast
 
 
 def _sample(pid: int) -> Sample:

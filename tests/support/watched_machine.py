@@ -12,6 +12,7 @@ import io
 import json
 import os
 import re
+import stat
 import struct
 import subprocess
 import sys
@@ -26,12 +27,13 @@ from pathlib import Path
 from typing import NamedTuple
 
 from file_modes import ENTER, READ, WRITE, is_open_to_others
-from listening_sockets import Socket, listening, with_descendants
+from listening_sockets import Socket, listening, marked_and_descendants
+from process_time import all_pids
 from waiting import wait_for
 from watched_jobs import MARK, NAMES
 
 import fabric_fl as fl
-from fabric_fl.network.orphans import end_marked, find_marked
+from fabric_fl.network.orphans import end_marked
 from hlf.osutil.ports import RESERVATIONS, free_ports, private_directory
 
 SUPPORT = Path(__file__).parent
@@ -90,6 +92,7 @@ class WatchedMachine:
         self._notes = folder / "notes"
         self._notes.mkdir(mode=0o700)
         self._started: list[subprocess.Popen] = []
+        self._older_pids = all_pids()  # These processes cannot be the machine's, so they are never examined.
         self._sockets: dict[int, Socket] = {}
         self._is_private: dict[int, bool] = {}  # of Unix sockets, by inode
         self._readable: set[tuple[str, bytes]] = set()
@@ -176,7 +179,9 @@ class WatchedMachine:
         """Note the files that others can read and the sockets; return those that listen now."""
         with self._lock:
             requests = list(self._notes.glob("look-*"))
-            sockets = listening(with_descendants(find_marked(_VARIABLE, str(self._notes))))
+            pids = all_pids()
+            self._older_pids &= pids
+            sockets = listening(marked_and_descendants(pids - self._older_pids, f"{_VARIABLE}={self._notes}"))
             checks = set(self._noted("check"))
             sockets = [socket for socket in sockets if str(socket.inode).encode() not in checks]
             for socket in sockets:
@@ -251,13 +256,14 @@ class WatchedMachine:
     def _read_open_files(self, folder: Path) -> None:
         for path in folder.iterdir():
             with suppress(FileNotFoundError):
-                mode = 0 if path.is_symlink() else path.stat().st_mode
-                if mode & ENTER and path.is_dir():
+                mode = path.lstat().st_mode
+                if mode & ENTER and stat.S_ISDIR(mode):
                     self._read_open_files(path)
-                elif mode & READ and path.is_file():
-                    content = path.read_bytes()
-                    if is_open_to_others(path, READ, self.folder):  # It may have been closed before it was written.
-                        self._readable.add((str(path), content))
+                elif mode & READ and stat.S_ISREG(mode):
+                    file = str(path), path.read_bytes()
+                    # It may have been closed before it was written.
+                    if file not in self._readable and is_open_to_others(path, READ, self.folder):
+                        self._readable.add(file)
 
 
 @contextmanager

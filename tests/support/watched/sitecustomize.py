@@ -1,5 +1,6 @@
 """Loaded by each Python process of a `WatchedMachine`, to note what is too brief to be seen from outside."""
 
+import gc
 import os
 import secrets
 import sys
@@ -50,6 +51,7 @@ def noted_key():
     return key
 
 
+gc.set_threshold(50_000, 20, 20)  # as in .ci/sitecustomize.py, which this file hides
 sys.addaudithook(on_event)
 secrets.token_bytes = noted_token
 X25519PrivateKey.generate = noted_key

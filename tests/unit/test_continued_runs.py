@@ -12,7 +12,7 @@ from parts import COUNTS
 
 ROOT = Path(__file__).parents[2]
 OUTSIDE_CI = {name: value for name, value in os.environ.items() if name != "CI"}
-FIRST_PART = "docs lint-libraries -k -j2"
+FIRST_PART = "lint-libraries lint docs -k -j2"
 TEST = """
 import os, pathlib, pytest
 def test_first(): pass

@@ -5,6 +5,8 @@ import sys
 
 import pytest
 
+from hlf.osutil.portability import cores
+
 os.environ |= {
     "FLWR_DISABLE_UPDATE_CHECK": "1",
     "FLWR_TELEMETRY_ENABLED": "0",
@@ -13,6 +15,11 @@ os.environ |= {
     "KERAS_BACKEND": "jax",
     "OMP_NUM_THREADS": "1",  # Several organisations and several files of tests share the cores.
 }
+
+
+def pytest_xdist_auto_num_workers():
+    """Use fewer processes than the other tests: these seldom wait, and each process must import the libraries."""
+    return cores() + 1
 
 
 @pytest.fixture(scope="module", autouse=True)

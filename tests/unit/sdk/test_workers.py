@@ -205,8 +205,12 @@ def test_a_training_step_in_a_worker_reuses_the_memory_of_the_step_before():
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has this scheduling policy")
-def test_a_workers_threads_are_scheduled_as_a_batch_job_and_the_parent_is_not(worker):
-    policy = run(worker, lambda: ThreadPoolExecutor().submit(os.sched_getscheduler, 0).result())
+def test_a_workers_threads_are_scheduled_as_a_batch_job_and_the_parent_is_not(request):
+    request.addfinalizer(functools.partial(os.sched_setscheduler, 0, os.sched_getscheduler(0), os.sched_getparam(0)))
+    os.sched_setscheduler(0, os.SCHED_OTHER, os.sched_param(0))  # The tests themselves run as a batch job.
+
+    with closing(Worker()) as fresh:
+        policy = run(fresh, lambda: ThreadPoolExecutor().submit(os.sched_getscheduler, 0).result())
 
     assert (policy, os.sched_getscheduler(0)) == (os.SCHED_BATCH, os.SCHED_OTHER)
 

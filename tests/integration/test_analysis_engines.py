@@ -11,6 +11,7 @@ from typing import Any
 import numpy as np
 import pytest
 from fabric_programs import needs_fabric
+from release_variants import variants
 from studies import lifelines
 
 from fabric_fl import Participant
@@ -78,7 +79,7 @@ def expected(task: Task, files: list[Path], models: int, folder: Path) -> list[s
     return digests
 
 
-@pytest.mark.parametrize("name", STUDIES)
+@pytest.mark.parametrize("name", variants(STUDIES, in_ci=["odds"]))
 @pytest.mark.filterwarnings("ignore")  # of the program that brings the records
 def test_an_analysis_commits_the_digests_computed_directly_from_the_files(
     profiles: list[Path], name: str, tmp_path: Path
@@ -108,7 +109,7 @@ def test_an_analysis_commits_the_digests_computed_directly_from_the_files(
         deadline = time.monotonic() + 120
         while (ready := counted(session.ledger, session.store, session.reader, draft)) is None:
             assert time.monotonic() < deadline
-            time.sleep(0.1)
+            time.sleep(0.5)
         task = create_task(session.ledger, session.store, session.msp_id, ready)
         for thread in threads:
             thread.join(timeout=240)

@@ -12,6 +12,7 @@ import pytest
 from browser import browser, needs_chromium, serious_findings
 from contract.contract_scenario import ORG1, ORG2, ORG3
 from node_programs import needs_node, node_environment
+from release_variants import variants
 from scenes import LONG, RUNNING, RecordedScenario, consortium
 from served_pages import ATTRIBUTES, ServedPages
 
@@ -120,18 +121,18 @@ def test_every_page_fits_its_window(scene, window, light):
 
 
 @needs_node("whether everybody can use the pages")
-def test_axe_finds_no_serious_accessibility_problem(pages, window):
+@pytest.mark.parametrize("scheme", variants(["light", "dark"], in_ci=["light"]))
+def test_axe_finds_no_serious_accessibility_problem(pages, window, scheme):
     modules = node_environment(Path(__file__).parent / "browser", "whether everybody can use the pages")["NODE_PATH"]
     axe = (Path(modules) / "axe-core" / "axe.min.js").read_text()
     page = window.new_page()
+    page.emulate_media(color_scheme=scheme)
+    options = {"runOnly": ["color-contrast"]} if scheme == "dark" else {}  # Only the colours differ.
     serious = []
     for name, path in PAGES.items():
         page.goto(pages.url + path)
         page.evaluate(axe)
-        # the second light changes the colours alone
-        for light, options in {"light": {}, "dark": {"runOnly": ["color-contrast"]}}.items():
-            page.emulate_media(color_scheme=light)
-            serious += [(name, light, *finding) for finding in serious_findings(page, **options)]
+        serious += [(name, *finding) for finding in serious_findings(page, **options)]
     page.close()
 
     assert serious == []

@@ -9,7 +9,6 @@ import threading
 import traceback
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from functools import partial
 from pathlib import Path
 from unittest.mock import patch
 
@@ -270,6 +269,14 @@ with fl.local_network(["North"], processes=1) as network:
 """
 
 
+@pytest.fixture
+def _interruptible():
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background jobs ignore it.
+    yield
+    signal.signal(signal.SIGINT, before)
+
+
+@pytest.mark.usefixtures("_interruptible")
 def test_repeated_ctrl_c_ends_a_script_in_the_middle_of_a_long_fit_and_leaves_no_worker(tmp_path):
     (tmp_path / "script.py").write_text(SCRIPT)
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE, "text": True}
@@ -297,11 +304,9 @@ def calls_of_trainers():
     )
 
 
+@pytest.mark.usefixtures("_interruptible")
 @pytest.mark.parametrize("processes", [None, 1])
-def test_after_ctrl_c_only_the_running_fit_ends_and_its_update_is_kept(tmp_path, caplog, request, processes):
-    request.addfinalizer(
-        partial(signal.signal, signal.SIGINT, signal.signal(signal.SIGINT, signal.default_int_handler))
-    )
+def test_after_ctrl_c_only_the_running_fit_ends_and_its_update_is_kept(tmp_path, caplog, processes):
     notice = "no further `fit` or `evaluate` begins, but one that is running must end first"
 
     def fit(model, job):

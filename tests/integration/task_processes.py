@@ -58,9 +58,10 @@ class Network:
             highest = max(channel.height() for channel in channels)
             wait_for(lambda: all(channel.height() >= highest for channel in channels), 30)
 
-    def start(self, index: int, task: str, *fatal: str) -> subprocess.Popen[str]:
+    def start(self, index: int, task: str, *fatal: str, trains_s: int = 0) -> subprocess.Popen[str]:
         command = [sys.executable, str(PROGRAM), str(self.folders[index]), str(index), task, *fatal]
-        process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        environment = os.environ | {"TRAINS_S": str(trains_s)}
+        process = subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
         self.processes.append(process)
         return process
 

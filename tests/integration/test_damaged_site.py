@@ -12,6 +12,7 @@ import random
 import re
 import shutil
 from contextlib import contextmanager
+from functools import cache
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -126,6 +127,10 @@ def contents(folder):
     return {file.relative_to(folder): file.read_bytes() for file in folder.rglob("*") if file.is_file()}
 
 
+original_contents = cache(contents)
+"""For the folders of `original`, which no test changes."""
+
+
 def drawn_damages(folder):
     """Return pairs of a file's name and a damage, for one file of each kind. In CI, some minor kinds count as one."""
     draw, kinds = random.Random(0), {}
@@ -150,7 +155,7 @@ def patients_in(record):
 def require_restored(original, lost=None):
     """Require every file as it was on either side, and all later decisions, except that in the file `lost`."""
     folder, site = original
-    backed_up, newer, restored = contents(folder / COPY), contents(folder / HOME), contents(HOME)
+    backed_up, newer, restored = original_contents(folder / COPY), original_contents(folder / HOME), contents(HOME)
     for name, content in backed_up.items():
         if name.suffix == ".npz":
             before, after = patients_in(folder / COPY / name), patients_in(folder / HOME / name)
@@ -213,7 +218,7 @@ def test_a_restore_repairs_each_file_of_the_backup(original, tmp_path):
             if (done := restore()).exit_code:
                 assert name.name in done.output
                 assert "--accept-damage" in done.output
-                assert contents(HOME) == contents(original[0] / HOME)
+                assert contents(HOME) == original_contents(original[0] / HOME)
                 done = restore("--accept-damage")
 
             assert done.exit_code == 0, done.output

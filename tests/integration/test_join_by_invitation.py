@@ -30,9 +30,9 @@ def test_a_fourth_hospital_joins_a_pilot_by_one_file_and_trains(tmp_path: Path) 
 
     with running_network(pilot / ".network", Consortium.default(3).on_free_ports(), "devnet") as network:
         network.create_task("older", **LONG)
-        older = [network.start(index, "older") for index in range(3)]
+        older = [network.start(index, "older", trains_s=3) for index in range(3)]
         ledger = network.ledgers["Org1MSP"]
-        wait_for(lambda: ledger.latest_model("older").j >= 1, 120)
+        wait_for(lambda: ledger.latest_model("older").j >= 1, 120, 0.5)
 
         run(pilot, "invite", "St. Lukas", "--profile", ".network/org1")
         run(guest, "join", str(pilot / "invitation.fl"), "--no-wait")
@@ -49,7 +49,7 @@ def test_a_fourth_hospital_joins_a_pilot_by_one_file_and_trains(tmp_path: Path) 
         network.create_task("together", trainers=everybody, k=4, min_updates=4, rounds=1)
         assert len(finish([network.start(index, "together") for index in range(4)], 170)) == 1
         assert ledger.model("together", 1).included == everybody
-        wait_for(lambda: ledger.latest_model("older").j > before or network.ended(older), 120)
+        wait_for(lambda: ledger.latest_model("older").j > before or network.ended(older), 120, 0.5)
         assert not network.ended(older)
         ledger.cancel_task("older")
         assert len(finish(older, 170)) == 1

@@ -99,7 +99,7 @@ def run(network, folder, seconds):
                 jobs.start(keyless)
                 training.remove(keyless)
             if model >= 5:
-                wait_for(lambda: keyless in creator.ledger.status("t").votes.get("close", {}).get(0, ()), 600)
+                wait_for(lambda: keyless in creator.ledger.status("t").votes.get("close", {}).get(0, ()), 600, 0.3)
             if model == ROUNDS:
                 todos = command(creator, "todo"), command(jobs.members[keyless], "todo")
             jobs.allow(model)

@@ -68,7 +68,7 @@ def test_the_task_goes_on_its_export_verifies_and_the_release_cannot_return(
 ):
     def await_models(more: int) -> None:
         wanted = ledger.latest_model("long").j + more
-        wait_for(lambda: ledger.latest_model("long").j >= wanted, 240)
+        wait_for(lambda: ledger.latest_model("long").j >= wanted, 240, 0.5)
 
     def make_calls_that_level_1_corrects(when: str) -> tuple[int, int]:
         """Change a profile seven times and repeat a vote; return how often their records were written so far."""
@@ -86,7 +86,7 @@ def test_the_task_goes_on_its_export_verifies_and_the_release_cannot_return(
             own.register(f"{name.capitalize()}MSP")
         wait_for(lambda: len(ledger.participants()) == 3)
         members.create("long", FOUNDERS, rounds=5000, horizon_rounds=5000, patience_s=30, sending="sealed")
-        jobs = [member.takes_part("long", 1) for member in members.values()]
+        jobs = [member.takes_part("long", 2) for member in members.values()]
         await_models(1)
         assert make_calls_that_level_1_corrects("before") == WRITES[release][0]
 

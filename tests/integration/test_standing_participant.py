@@ -91,7 +91,7 @@ def sites(network):
 
 def await_end(site, task):
     with open_session(site.profile) as session:
-        wait_for(lambda: Question(session.ledger, task).has_ended, 200)
+        wait_for(lambda: Question(session.ledger, task).has_ended, 200, 0.5)
         return Question(session.ledger, task).tasks
 
 
@@ -131,7 +131,7 @@ def test_an_approval_starts_a_job_for_its_data_only_and_a_withdrawal_stops_it(si
     assign(second.profile, "{tasks: [asked], data: data.npz}")
     with open_session(first.profile) as session:
         assert "Org2MSP" in session.ledger.status("asked").absent
-        wait_for(lambda: "Org2MSP" not in session.ledger.status("asked").absent)
+        wait_for(lambda: "Org2MSP" not in session.ledger.status("asked").absent, pause_s=0.5)
         second.call("approval", "withdraw", "asked", "--by", "Ann", "--why", "a mistake")
         second.says("asked is not taken: Ann has taken back")
         wait_for(lambda: second.job("asked") is None)

@@ -7,8 +7,10 @@ import numpy as np
 
 import fabric_fl as fl
 from fabric_fl.scoring import updates
+from hlf.osutil.portability import cores
 
-ARRAYS, LENGTH = 16, 500_000
+ARRAYS = 16
+LENGTH = 250_000 if cores() <= 2 else 500_000  # Each core has buffers, which must be small beside the model.
 
 
 def model():

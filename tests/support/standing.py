@@ -142,7 +142,7 @@ def pids(home):
 
 def await_end(profile, task):
     with open_session(profile) as session:
-        wait_for(lambda: session.ledger.head(task).status == "finished", 200)
+        wait_for(lambda: session.ledger.head(task).status == "finished", 200, 0.5)
 
 
 def problems(home):

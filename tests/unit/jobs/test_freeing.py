@@ -354,7 +354,8 @@ def test_a_command_killed_at_any_step_loses_nothing_and_a_second_run_completes_i
         if not is_killed_at(step, lambda: free(call)):
             break
         assert blobs(site) >= kept
-        assert all(files(site)[name] == before[name] for name in expected.keys() & before.keys())
+        left = files(site)
+        assert all(left[name] == before[name] for name in expected.keys() & before.keys())
         if blobs(site) != everything:
             assert LOST not in call("audit", TASK).stderr
         free(call)

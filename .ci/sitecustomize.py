@@ -1,13 +1,13 @@
 """Make CI's Pythons collect garbage less often.
 
-The tests start many short processes, and each full collection walks through all imported modules.
+The tests start many short processes, in which a collection would only walk through the imported modules.
 """
 
 import atexit
 import gc
 import sys
 
-gc.set_threshold(50_000, 20, 20)
+gc.set_threshold(1_000_000, 20, 20)
 
 
 @atexit.register

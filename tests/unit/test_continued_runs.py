@@ -29,7 +29,7 @@ def test_second():
     assert name != os.environ.get("FAIL")
 """
 MAKE = """#!/bin/sh
-case "$*" in *python\\ *) exit;; esac
+case "$*" in *python\\ * | */.synced\\ *) exit;; esac
 shift
 echo "$*" >>build/ran
 command -v python3.11 >build/python

@@ -1,6 +1,6 @@
 """Make CI's Pythons collect garbage less often.
 
-The tests start many short processes, in which a collection would only walk through the imported modules.
+The tests start many short processes, in which a collection would mostly walk through the imported modules.
 """
 
 import atexit

@@ -95,7 +95,7 @@ def test_this_file_has_a_case_for_every_kind():
     assert {*KINDS, *CROSSED} == {*ANALYSES, *LINKED, "keras", "numpy-mlp", "weights", "torch", *others}
 
 
-@pytest.mark.parametrize("kind", variants(ANALYSES, in_ci=["summary", "trees"]))
+@pytest.mark.parametrize("kind", variants(ANALYSES, in_ci=ANALYSES.keys() - {"linear", "poisson", "cox"}))
 def test_an_analysis_passes(tmp_path, kind):
     target, options, expected = ANALYSES[kind]
 

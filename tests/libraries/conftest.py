@@ -18,7 +18,7 @@ os.environ |= {
 
 
 def pytest_xdist_auto_num_workers():
-    """Use fewer processes than the other tests: these seldom wait, and each process must import the libraries."""
+    """Return only one process more than there are cores: each must import the libraries, and they seldom wait."""
     return cores() + 1
 
 

@@ -65,7 +65,7 @@ def process(folder, *arguments, program=MAIN):
 @pytest.mark.parametrize(
     ("masked", "written"),
     [
-        pytest.param([], {"options": "eta=0.3"}, marks=pytest.mark.release),
+        ([], {"options": "eta=0.3"}),
         (["--masked"], {"options": f"eta=0.3, tau=0.001, {INITIAL}", "source": CLASSIC}),
     ],
     ids=["plain", "masked-classic"],

@@ -1,5 +1,6 @@
 """One organisation's job with own code: `memory_job.py PROFILE TASK FORM`. It prints its peak memory in models."""
 
+import gc
 import sys
 import tracemalloc
 
@@ -10,7 +11,7 @@ from fabric_fl.scoring import updates
 from hlf.osutil.portability import cores
 
 ARRAYS = 16
-LENGTH = 250_000 if cores() <= 2 else 500_000  # Each core has buffers, which must be small beside the model.
+LENGTH = 250_000 if cores() <= 2 else 500_000  # Each core has buffers, which must be much smaller than the model.
 
 
 def model():
@@ -39,6 +40,7 @@ def main(profile, task, form):
         options |= {"holdout": np.arange(20), "evaluate": evaluate}
     with fl.connect(profile) as me:
         if form != "unmeasured":  # Tracing is slow.
+            gc.set_threshold(700, 10, 10)  # Python 3.11's default, which CI has raised
             tracemalloc.start()
         me.train(task, accept=True, **options)
     print(tracemalloc.get_traced_memory()[1] / (4 * ARRAYS * LENGTH))

@@ -51,7 +51,7 @@ def noted_key():
     return key
 
 
-gc.set_threshold(1_000_000, 20, 20)  # as in .ci/sitecustomize.py, which this file hides
+gc.set_threshold(50_000, 20, 20)  # as in conftest.py; this file hides the one with which CI sets it
 sys.addaudithook(on_event)
 secrets.token_bytes = noted_token
 X25519PrivateKey.generate = noted_key

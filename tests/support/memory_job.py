@@ -11,7 +11,7 @@ from fabric_fl.scoring import updates
 from hlf.osutil.portability import cores
 
 ARRAYS = 16
-LENGTH = 250_000 if cores() <= 2 else 500_000  # Each core has buffers, which must be much smaller than the model.
+LENGTH = 300_000 if cores() <= 2 else 500_000  # Each core has buffers, which must be much smaller than the model.
 
 
 def model():

@@ -21,7 +21,7 @@ COUNTS = {"rest": 5, "libraries": 2}
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
 LIMIT_S = 780
 """The processor time of a part that ends within ten minutes on two cores."""
-TOTAL_LIMIT_S = 4300
+TOTAL_LIMIT_S = 3700
 """The limit on the processor time of all files together, to keep CI within its 90 minutes on two slow cores."""
 _QUICK_S = 1.5
 _CORE_S = 4

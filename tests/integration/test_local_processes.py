@@ -269,13 +269,6 @@ with fl.local_network(["North"], processes=1) as network:
 """
 
 
-@pytest.fixture
-def _interruptible():
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background jobs ignore it.
-    yield
-    signal.signal(signal.SIGINT, before)
-
-
 @pytest.mark.usefixtures("_interruptible")
 def test_repeated_ctrl_c_ends_a_script_in_the_middle_of_a_long_fit_and_leaves_no_worker(tmp_path):
     (tmp_path / "script.py").write_text(SCRIPT)

@@ -2,7 +2,6 @@
 
 import os
 import shutil
-import signal
 import subprocess
 import sys
 from pathlib import Path
@@ -48,12 +47,7 @@ for package; do :; done
 install -D /dev/null "$2/bin/python${package#python=}"
 """
 
-
-@pytest.fixture(autouse=True)
-def _children_can_be_interrupted():
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background jobs ignore it.
-    yield
-    signal.signal(signal.SIGINT, before)
+pytestmark = pytest.mark.usefixtures("_interruptible")
 
 
 @pytest.fixture

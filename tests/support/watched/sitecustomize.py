@@ -51,7 +51,8 @@ def noted_key():
     return key
 
 
-gc.set_threshold(50_000, 20, 20)  # as in conftest.py; this file hides the one with which CI sets it
+# Collect garbage less often. .ci/sitecustomize.py cannot arrange that, because Python loads this file in its place.
+gc.set_threshold(50_000, 20, 20)
 sys.addaudithook(on_event)
 secrets.token_bytes = noted_token
 X25519PrivateKey.generate = noted_key

@@ -225,13 +225,12 @@ def test_code_in_a_worker_may_start_processes(worker):
         assert run(worker, start) == 2
 
 
-def test_ctrl_c_interrupts_the_call_and_the_worker_keeps_its_objects(worker, request):
+@pytest.mark.usefixtures("_interruptible")
+def test_ctrl_c_interrupts_the_call_and_the_worker_keeps_its_objects(worker):
     def wait_for_ever(begun):
         begun()
         poll_until(lambda: False, 0.01)
 
-    before = signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's background jobs ignore it.
-    request.addfinalizer(lambda: signal.signal(signal.SIGINT, before))
     kept, main = worker.place([1]), threading.get_ident()
     with pytest.raises(KeyboardInterrupt):
         run(worker, wait_for_ever, Callback(lambda: signal.pthread_kill(main, signal.SIGINT)))

@@ -1,8 +1,14 @@
 """`python -m demo`: the entry point, which handles Ctrl-C cleanly even while the modules are loading."""
 
+import atexit
+import gc
 import sys
 
 from demo import interrupt
+
+# Collect garbage less often, and not at exit: a collection mostly walks through the objects of the imported libraries.
+gc.set_threshold(100_000)
+atexit.register(gc.freeze)
 
 try:
     interrupt.listen()

@@ -452,3 +452,15 @@ def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
     assert "Task cancer exists already, and has ended: 5 of 5 models" in printed
     assert "could not tell" not in printed
     assert printed.count(" identical\n") == 5  # rounds that the audit recomputed
+
+
+@pytest.mark.parametrize("seed", [["--seed"], []], ids=["with pip", "without pip"])
+def test_make_installs_uv_and_pip_whether_or_not_python_has_pip(seed, tmp_path):
+    base, made = tmp_path / "base", tmp_path / "venv"
+    install(UV, "venv", "--quiet", *seed, "--python", sys.executable, base)
+
+    install("make", "-C", ROOT, made / ".synced-runtime", f"VENV={made}", f"PYTHON={base}/bin/python", "SYNC=true")
+
+    assert subprocess.check_output([made / "bin/uv", "--version"], text=True).startswith("uv ")
+    assert f" from {made}/" in subprocess.check_output([made / "bin/pip", "--version"], text=True)
+    assert not (base / "bin/uv").exists()

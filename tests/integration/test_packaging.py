@@ -461,6 +461,8 @@ def test_make_installs_uv_and_pip_whether_or_not_python_has_pip(seed, tmp_path):
 
     install("make", "-C", ROOT, made / ".synced-runtime", f"VENV={made}", f"PYTHON={base}/bin/python", "SYNC=true")
 
+    used_ensurepip = any(made.glob("lib/*/site-packages/pip/__pycache__"))  # Only ensurepip compiles pip.
+    assert used_ensurepip == (not seed)
     assert subprocess.check_output([made / "bin/uv", "--version"], text=True).startswith("uv ")
     assert f" from {made}/" in subprocess.check_output([made / "bin/pip", "--version"], text=True)
     assert not (base / "bin/uv").exists()

@@ -50,7 +50,8 @@ def nothing_stays_changed(tmp_path, monkeypatch):
     ("base", "options", "nodes", "arguments"),
     [
         ("FedAvg", "", 3, {}),
-        pytest.param("FedAvg", "", 3, {"processes": 2}, marks=pytest.mark.release),  # CI tests a classic App.
+        # CI tests processes with a classic App.
+        pytest.param("FedAvg", "", 3, {"processes": 2}, marks=pytest.mark.release),
         ("FedAvgM", "server_momentum=0.5, server_learning_rate=0.8", 3, {"masked": True}),
         ("FedAdam", "eta=0.3", 3, {}),
         ("FedTrimmedAvg", "beta=0.25", 4, {}),

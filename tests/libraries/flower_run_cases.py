@@ -50,7 +50,7 @@ def nothing_stays_changed(tmp_path, monkeypatch):
     ("base", "options", "nodes", "arguments"),
     [
         ("FedAvg", "", 3, {}),
-        # CI tests processes with a classic App.
+        # CI already tests the argument `processes` with a classic App.
         pytest.param("FedAvg", "", 3, {"processes": 2}, marks=pytest.mark.release),
         ("FedAvgM", "server_momentum=0.5, server_learning_rate=0.8", 3, {"masked": True}),
         ("FedAdam", "eta=0.3", 3, {}),

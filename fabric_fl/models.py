@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
@@ -10,6 +9,7 @@ from fabric_fl.aggregation import BlobFile, Layout, ModelBlob, Tensors, read_mod
 from fabric_fl.blobs import BlobMissingError, BlobReader, BlobUnavailableError
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.records import Lengths, Model, Task
+from hlf.osutil import scheduler
 from hlf.osutil.polling import retry_on
 
 _GRACE_S = 10.0  # Validators publish a model after its commit, so an early reader may have to wait for it.
@@ -156,17 +156,16 @@ class CommittedModels:
         Each organisation that did not compute the blob prefers a different author's store, which spreads the traffic.
         It waits briefly for that store, because otherwise all would download from the author that publishes first.
         """
-        task, began = self._task, time.monotonic()
+        task = self._task
+        turn_ends = scheduler.monotonic() + min(_TURN_S, self._patience)
         authors = self._reader.spread(authors, {*task.trainers, *task.validators} - set(authors))
-        while (
-            authors and self._reader.is_remote(authors[0]) and time.monotonic() < began + min(_TURN_S, self._patience)
-        ):
+        while authors and self._reader.is_remote(authors[0]) and scheduler.monotonic() < turn_ends:
             try:
                 return self._fetch_from(digest, size, authors[:1])
             except BlobUnavailableError as error:
                 if error.reasons.get(authors[0]) != BlobMissingError.code:
                     break
-            time.sleep(_POLL_S)
+            scheduler.sleep(_POLL_S)
         return retry_on(BlobUnavailableError, lambda: self._fetch_blob(digest, size, authors), _POLL_S, self._patience)
 
     def _fetch_blob(self, digest: str, size: int, authors: Iterable[str]) -> BlobFile:

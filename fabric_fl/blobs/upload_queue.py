@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import logging
-import threading
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from enum import IntEnum
+
+from hlf.osutil import scheduler
 
 Steps = Generator[None, None, None]
 """An upload that yields between its parts. Closing it abandons the upload."""
@@ -52,7 +53,7 @@ class UploadQueue:
     """
 
     def __init__(self) -> None:
-        self._changed = threading.Condition()
+        self._changed = scheduler.condition()
         self._entries: dict[str, _Entry] = {}
         self._running: _Entry | None = None
         self._pauses = 0
@@ -141,7 +142,7 @@ class UploadQueue:
 
     def start(self) -> Callable[[], None]:
         """Work through the queue in a daemon thread, which retries failed uploads; return the function that ends it."""
-        ended = threading.Event()
+        ended = scheduler.event()
 
         def run() -> None:
             while True:
@@ -160,7 +161,7 @@ class UploadQueue:
                 ended.set()
                 self._changed.notify_all()
 
-        threading.Thread(target=run, name="uploads", daemon=True).start()
+        scheduler.start_thread(run, "uploads")
         return end
 
     def _next(self, last: Priority) -> tuple[str, _Entry] | None:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Collection
 
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.records import ACTIVE, Participant
+from hlf.osutil import scheduler
 
 _LOOK_S = 10.0
 _SILENCE_S = 30.0
@@ -26,7 +26,7 @@ class Dismissal:
         self,
         has_left: Callable[[], bool],
         is_dismissed: Callable[[], bool],
-        clock: Callable[[], float] = time.monotonic,
+        clock: Callable[[], float] = scheduler.monotonic,
     ) -> None:
         self._has_left = has_left
         self._is_dismissed = is_dismissed
@@ -71,16 +71,16 @@ class Suspensions:
     def __init__(self, participants: Callable[[], Collection[Participant]]) -> None:
         self._participants = participants
         self._inactive: frozenset[str] = frozenset()
-        self._looked = time.monotonic()
+        self._looked = scheduler.monotonic()
 
     def include_all(self, awaited: Collection[str]) -> bool:
         """Return whether organisations are awaited, and none of them can act.
 
         A new suspension is noticed within `_LOOK_S` seconds. A known one is confirmed at once, because it may be over.
         """
-        if not awaited or not (self._inactive.issuperset(awaited) or time.monotonic() - self._looked >= _LOOK_S):
+        if not awaited or not (self._inactive.issuperset(awaited) or scheduler.monotonic() - self._looked >= _LOOK_S):
             return False
-        self._looked = time.monotonic()
+        self._looked = scheduler.monotonic()
         active = {known.msp_id for known in self._participants() if known.status == ACTIVE}
         self._inactive = self._inactive.union(awaited) - active
         return active.isdisjoint(awaited)

@@ -21,6 +21,7 @@ from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import Standstill, WithoutUpdate, waits
 from fabric_fl.tasks.taskgroup import follows_result, name_of
 from fl_chaincode.records import Task
+from hlf.osutil import scheduler
 from hlf.osutil.json_files import read_cache, write_json
 
 LASTING_S = 60.0
@@ -53,7 +54,7 @@ class ObstacleNote:
 
     def note(self, error: FabricFLError) -> None:
         """Note that a step has failed, and will be repeated. The first error that is written stays."""
-        now = time.monotonic()
+        now = scheduler.monotonic()
         expiry = time.time() + 2 * max(0.0, now - self._last) + _SLACK_S
         self._since, self._last = min(self._since, now), now
         if now - self._since >= self._lasting_s:
@@ -99,7 +100,7 @@ class OverdueWatch:
     not shorten this: it does not limit joining, nor a round whose validators are themselves still training.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, clock: Callable[[], float] = scheduler.monotonic) -> None:
         self._clock = clock
         self._steps: set[tuple[int, str]] = set()  # awaited without a break, each with the number of its model
         self._since = math.inf

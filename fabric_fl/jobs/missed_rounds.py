@@ -7,7 +7,6 @@ The job's loop calls `observe` with each status. In a round's record, `set` list
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Container, Iterator, Mapping
 from contextlib import contextmanager
 
@@ -24,6 +23,7 @@ from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import COMMITTED, OPEN, SUSPENDED, Round
 from fl_chaincode.specification import KRUM_EXCLUDED
 from fl_chaincode.training.selection import invalid_senders
+from hlf.osutil import scheduler
 
 _LOOK_BACK = 20
 """How many rounds a job that starts examines at most, to report those that it missed."""
@@ -62,7 +62,7 @@ class MissedRounds:
         finally:
             number = status.round.number
             if status.is_update_due and number in self._seen:
-                self._trained = (number, time.monotonic() - self._seen[number][0])
+                self._trained = (number, scheduler.monotonic() - self._seen[number][0])
 
     def observe(self, status: TaskStatus) -> None:
         """Notify the user of each round that has ended without this organisation since the last call.
@@ -78,7 +78,7 @@ class MissedRounds:
             self._in_outage.update(range(self._last_round or number, number + 1))
         self._outage_ended, self._last_round = ended, number
         if round_.status == OPEN:
-            self._seen.setdefault(number, (time.monotonic(), self._context.msp_id in round_.selected))
+            self._seen.setdefault(number, (scheduler.monotonic(), self._context.msp_id in round_.selected))
         for past in range(self._unexamined, number + 1 if round_.final else number):
             self._account_for(past, status)
             self._unexamined = past + 1

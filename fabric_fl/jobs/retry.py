@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -13,6 +12,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.notices import Notice, Notify
 from hlf.gateway.errors import CommitError, GatewayError
 from hlf.gateway.retry import is_doubtful, is_outage
+from hlf.osutil import scheduler
 
 _Result = TypeVar("_Result")
 _LOOK_S = 1.0
@@ -56,7 +56,7 @@ class StoreOutage:
                 if stop is not None and stop.is_set():
                     raise
                 self.raise_unless_transient(error)
-            time.sleep(_LOOK_S)
+            scheduler.sleep(_LOOK_S)
 
     def end(self) -> None:
         """Reset the timers that limit the wait for blob stores, after a step of the job has succeeded."""
@@ -107,7 +107,7 @@ class LedgerOutage:
             else:
                 self.end()
                 return result
-            time.sleep(_LOOK_S)
+            scheduler.sleep(_LOOK_S)
 
     def end(self) -> None:
         """Reset the outage timer after a successful step, and notify a waiting user that the ledger is back."""

@@ -8,10 +8,11 @@ failed delays the round by one turn.
 from __future__ import annotations
 
 import math
-import time
 from collections import deque
 from collections.abc import Collection, Hashable, Iterator
 from contextlib import contextmanager
+
+from hlf.osutil import scheduler
 
 SHORTEST_TURN_S = 0.3
 _LONGEST_TRANSACTION_S = 5.0
@@ -36,9 +37,9 @@ class Turns:
     @contextmanager
     def timing(self) -> Iterator[None]:
         """Time the transaction that the `with` block sends, unless it fails."""
-        began = time.monotonic()
+        began = scheduler.monotonic()
         yield
-        self._seconds.append(time.monotonic() - began)
+        self._seconds.append(scheduler.monotonic() - began)
 
     def rank(self, validators: Collection[str], number: int) -> int:
         """Return this validator's place, from 0, among `validators` in round `number`. If it is not one, it is last."""
@@ -56,7 +57,7 @@ class Turns:
             grace_s: Seconds before the first turn. If a later call shortens them, the turns still begin no earlier than
                 that call, or several would have passed at once.
         """
-        now = time.monotonic()
+        now = scheduler.monotonic()
         begin = self._begin[transaction] = min(self._begin.get(transaction, math.inf), now + grace_s)
         return begin + self.rank(validators, number) * max(SHORTEST_TURN_S, 2 * self.transaction_s) - now
 

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Sequence
 
 from fabric_fl.blobs import StoreUnknownError
 from fabric_fl.ledger.display_names import all_of
+from hlf.osutil import scheduler
 
 _PATIENCE_S = 60.0
 """Seconds after which a validator that knows the store would have copied the update to its own store."""
@@ -24,7 +24,7 @@ class UnknownStores:
         clock: Monotonic clock, in seconds.
     """
 
-    def __init__(self, notify: Callable[[str], None], clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(self, notify: Callable[[str], None], clock: Callable[[], float] = scheduler.monotonic) -> None:
         self._notify = notify
         self._clock = clock
         self._model = 0

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 import re
-import time
 from collections.abc import Callable, Mapping
 from copy import copy
 from functools import partial
@@ -27,6 +26,7 @@ from fl_chaincode.errors import HELP, FLError
 from fl_chaincode.errors import parse as parse_refusal
 from hlf.gateway.errors import GatewayError
 from hlf.gateway.retry import DISAGREEMENT, DOUBTFUL_RETRY_S, Backoff, is_doubtful, is_transient
+from hlf.osutil import scheduler
 
 
 class _Parsable(Protocol):
@@ -86,7 +86,7 @@ class ContractCalls:
 
     Attributes:
         has_answered: Whether the contract has answered any call yet.
-        outage_ended: When it last answered after an outage, by `time.monotonic`; minus infinity if there was none.
+        outage_ended: When it last answered after an outage, by `scheduler.monotonic`; minus infinity if there was none.
 
     Every method raises LedgerRefused where the contract refuses, and a GatewayError if a call still fails after
     `patience` seconds.
@@ -165,7 +165,7 @@ class ContractCalls:
         doubt: Backoff | None = None
         conflicts = LostConflicts(args[0], self._find_write)
         if self._unanswered_since is None:
-            self._unanswered_since = time.monotonic()
+            self._unanswered_since = scheduler.monotonic()
         while True:
             try:
                 answer = call(*args)
@@ -195,7 +195,7 @@ class ContractCalls:
 
         A long wait for a response is the only sign of a network outage here, because automatic retries hide the errors.
         """
-        since, now = self._unanswered_since, time.monotonic()
+        since, now = self._unanswered_since, scheduler.monotonic()
         self.has_answered, self._unanswered_since = True, None
         if since is not None and now - since >= _OUTAGE_S:
             self.outage_ended = now

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import datetime
 import ipaddress
-import queue
 import ssl
-import threading
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import urlsplit
 
 from cryptography import x509
+
+from hlf.osutil import scheduler
 
 if TYPE_CHECKING:
     import urllib.request
@@ -79,22 +79,11 @@ def call_with_timeout(seconds: float, call: Callable[[], _Result]) -> _Result:
     Raises:
         TimeoutError: The call did not finish in time.
     """
-    answers: queue.SimpleQueue[tuple[_Result | None, BaseException | None]] = queue.SimpleQueue()
-
-    def run() -> None:
-        try:
-            answers.put((call(), None))
-        except BaseException as error:  # noqa: BLE001 -- re-raised in the calling thread
-            answers.put((None, error))
-
-    threading.Thread(target=run, name="outside", daemon=True).start()
-    try:
-        result, problem = answers.get(timeout=max(0.0, seconds))
-    except queue.Empty:
-        raise TimeoutError(f"did not answer within {seconds:.0f} s") from None
-    if problem is not None:
-        raise problem
-    return result  # type: ignore[return-value]  # None only where the call returns it
+    thread, outcome = scheduler.start_call(call, "outside")
+    thread.join(max(0.0, seconds))
+    if not outcome.done():
+        raise TimeoutError(f"did not answer within {seconds:.0f} s")
+    return outcome.result()
 
 
 def failure_reason(error: BaseException) -> str:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import math
-import time
 from collections.abc import Callable
 from typing import TypeVar
+
+from hlf.osutil import scheduler
 
 _Result = TypeVar("_Result")
 
@@ -15,11 +16,11 @@ def poll_until(condition: Callable[[], object], interval_s: float, timeout_s: fl
 
     The result is otherwise True. `condition` is called at least once.
     """
-    deadline = time.monotonic() + timeout_s
+    deadline = scheduler.monotonic() + timeout_s
     while not condition():
-        if time.monotonic() >= deadline:
+        if scheduler.monotonic() >= deadline:
             return False
-        time.sleep(interval_s)
+        scheduler.sleep(interval_s)
     return True
 
 
@@ -28,11 +29,11 @@ def retry_on(error_type: type[Exception], call: Callable[[], _Result], interval_
 
     After the timeout, the last error is raised.
     """
-    deadline = time.monotonic() + timeout_s
+    deadline = scheduler.monotonic() + timeout_s
     while True:
         try:
             return call()
         except error_type:
-            if time.monotonic() >= deadline:
+            if scheduler.monotonic() >= deadline:
                 raise
-        time.sleep(interval_s)
+        scheduler.sleep(interval_s)

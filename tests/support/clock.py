@@ -1,26 +1,25 @@
 """A clock that tests turn forward, for behaviour that depends on how long a job has waited."""
 
-import time
-
 from loading import modules_of
 
 from fabric_fl import jobs
+from hlf.osutil import scheduler
 
 
 class Clock:
-    """Stand in for the module `time` in all of `fabric_fl.jobs`. It runs as usual, and jumps when it is turned."""
+    """Stand in for the module `scheduler` in all of `fabric_fl.jobs`. It runs as usual, and jumps when it is turned."""
 
     def __init__(self, monkeypatch):
         self._ahead = 0.0
         for module in modules_of(jobs):
-            if getattr(module, "time", None) is time:
-                monkeypatch.setattr(module, "time", self)
+            if getattr(module, "scheduler", None) is scheduler:
+                monkeypatch.setattr(module, "scheduler", self)
 
     def monotonic(self):
-        return time.monotonic() + self._ahead
+        return scheduler.monotonic() + self._ahead
 
     def turn(self, seconds):
         self._ahead += seconds
 
     def __getattr__(self, name):
-        return getattr(time, name)
+        return getattr(scheduler, name)

@@ -13,6 +13,7 @@ from fabric_fl.blobs import BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.store_access import StoreAccess
 from fabric_fl.jobs.stores import store_of
+from hlf.osutil import scheduler
 from hlf.profile import ParticipantFile
 
 UNSERVED_REMEDY = (
@@ -75,7 +76,7 @@ class ServedCheck:
             except Exception as error:  # noqa: BLE001 - A filter or a callback may make the warning an error.
                 self._error = error
 
-        threading.Thread(target=check, name="served-check", daemon=True).start()
+        scheduler.start_thread(check, "served-check")
 
     def raise_if_failed(self) -> None:
         """Raise what `report` has raised, if anything."""

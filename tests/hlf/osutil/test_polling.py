@@ -11,7 +11,7 @@ from hlf.osutil.polling import poll_until, retry_on
 @pytest.fixture
 def pauses(monkeypatch):
     slept = []
-    monkeypatch.setattr(polling, "time", Mock(monotonic=lambda: sum(slept), sleep=slept.append))
+    monkeypatch.setattr(polling, "scheduler", Mock(monotonic=lambda: sum(slept), sleep=slept.append))
     return slept
 
 

@@ -121,7 +121,7 @@ def test_one_validator_settles_each_round_at_the_end_of_a_task(
 )
 def test_a_turn_outlasts_the_slowest_recent_transaction(transactions, turn, monkeypatch):
     now, third = [0.0], turns.Turns("Org3MSP")
-    monkeypatch.setattr(turns, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(turns, "scheduler", SimpleNamespace(monotonic=lambda: now[0]))
     for seconds in transactions:
         with third.timing():
             now[0] += seconds
@@ -132,7 +132,7 @@ def test_a_turn_outlasts_the_slowest_recent_transaction(transactions, turn, monk
 
 def test_the_turns_begin_when_the_last_attestation_ends_the_grace(monkeypatch):
     now, everybody = [0.0], [turns.Turns(each) for each in ORGANISATIONS]
-    monkeypatch.setattr(turns, "time", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(turns, "scheduler", SimpleNamespace(monotonic=lambda: now[0]))
 
     def left(seconds, grace_s):
         now[0] = seconds

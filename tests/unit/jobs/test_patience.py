@@ -256,7 +256,7 @@ def test_a_commit_waits_for_the_answer_of_a_validators_slow_store(scene, monkeyp
 def test_a_job_that_only_retries_a_store_shows_no_further_signs(tmp_path, monkeypatch):
     monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.03)
     store, clock = BlobStore(tmp_path), SimpleNamespace(now=0.0)
-    monkeypatch.setattr(signs_of_life, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(Clock(monkeypatch), "monotonic", lambda: clock.now)
     note, sign = store.note(note_name("t", OTHER)), SignOfLife(task(), OTHER, store)
     with suppress(OSError), sign.step():
         clock.now += 10

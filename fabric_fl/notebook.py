@@ -36,6 +36,8 @@ _ACTIVITIES = {
     "exchange": "computes with the others",
     "reveal": "trains",
     "result": "checks",
+    "commit": "checks",
+    "decision": "checks",
 }
 """The progress bar's text for each thing that a round can wait for."""
 
@@ -81,7 +83,7 @@ class TaskBar:
         if self._bar is None:
             self._bar = _new_tqdm_bar(total=status.task.rounds, desc=name_of(status.task), unit="model")
         self._bar.n = status.head.j
-        activity = [_ACTIVITIES[wait.what] for wait in waits(status)][:1]
+        activity = [] if status.finished else [_ACTIVITIES[wait.what] for wait in waits(status)][:1]
         self._bar.set_postfix_str(
             ", ".join([*activity, *(f"{name}={value:.4g}" for name, value in (logged or {}).items())])
         )

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import re
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -20,6 +21,9 @@ Source = Callable[[int], Iterator[bytes]]
 
 _ABANDONED_S = 7 * 86_400
 """The age in seconds at which a partial file is deleted: its round has long ended."""
+_UNFINISHED_S = 3600
+"""The same for a temporary file, which no later download continues."""
+_TEMPORARY = re.compile(r"\.[0-9a-f]{16}-\w+\.part")
 
 
 class Downloads:
@@ -106,7 +110,8 @@ class Downloads:
         path = self._folder / f".{digest}.partial"
         try:
             self._folder.mkdir(parents=True, exist_ok=True)
-            self._delete_abandoned(self._folder)
+            if not self._is_swept:
+                self.delete_abandoned()
             file = FileIO(os.open(path, os.O_RDWR | os.O_CREAT | os.O_APPEND | portability.NO_LINK, MODE), "r+")
         except OSError:
             return None
@@ -117,12 +122,18 @@ class Downloads:
         file.close()
         return None
 
-    def _delete_abandoned(self, folder: Path) -> None:
-        """Delete old partial files, at the first call only."""
-        if self._is_swept:
-            return
+    def delete_abandoned(self) -> None:
+        """Delete old partial files, and the temporary files that killed processes have left in the folder."""
         self._is_swept = True
-        for path in folder.glob(".*.partial"):
+        for path in self._folder.glob(".*.part*") if self._folder is not None else ():
             with suppress(OSError):
-                if time.time() - path.lstat().st_mtime > _ABANDONED_S:
+                if _is_abandoned(path):
                     path.unlink()
+
+
+def _is_abandoned(path: Path) -> bool:
+    status = path.lstat()
+    if path.suffix == ".partial":
+        return time.time() - status.st_mtime > _ABANDONED_S
+    # A temporary file may be a new link to an old file, which only the time of its last change of status shows.
+    return _TEMPORARY.fullmatch(path.name) is not None and time.time() - status.st_ctime > _UNFINISHED_S

@@ -233,9 +233,7 @@ class Directory:
         try:
             yield
         except OSError as error:
-            if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
-                raise StoreFullError(f"the blob store {self.root} is full ({error.strerror})") from error
-            raise BlobStoreError(f"the blob store {self.root} cannot be written: {error.strerror}") from error
+            raise disk_error(self.root, error) from error
 
     @contextmanager
     def _translate_read_errors(self, digest: str) -> Iterator[None]:
@@ -252,6 +250,18 @@ class Directory:
             if error.errno == errno.ELOOP:
                 raise BlobCorruptError(f"{self.root / digest} is a symbolic link") from error
             raise BlobUnreachableError(f"{self.root / digest} cannot be read: {error.strerror}") from error
+
+
+def disk_error(root: Path, error: OSError) -> BlobStoreError:
+    """Return the error of the store in the directory `root` that stands for an error of the operating system."""
+    if error.errno in (errno.ENOSPC, errno.EDQUOT, errno.EFBIG):
+        return StoreFullError(f"the blob store {root} is full ({error.strerror})")
+    if isinstance(error, FileNotFoundError):
+        return BlobStoreError(
+            f"{error.filename} has vanished while the blob store {root} was in use",
+            remedy="Let no other program delete files there, and run the command again: it continues where it stopped.",
+        )
+    return BlobStoreError(f"the blob store {root} cannot be written: {error.strerror}")
 
 
 def file_chunks(path: Path, size: int) -> Iterator[bytes]:

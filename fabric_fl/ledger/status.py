@@ -164,6 +164,13 @@ class TaskStatus(Answer):
         return decide(self.round, self.attestations, silence_counts, aggregate=None).kind in (FIX, DISPUTE)
 
     @property
+    def agreeing(self) -> tuple[Attestation, ...]:
+        """The current attempt's attestations of a result that has a quorum; () if none has."""
+        current = current_attestations(self.round, self.attestations)
+        results = [attestation.result for attestation in current]
+        return tuple(each for each in current if results.count(each.result) >= self.round.q)
+
+    @property
     def awaited(self) -> Mapping[str, int]:
         """How many more calls of a contract function the round needs for its next phase, as {function name: count}.
 

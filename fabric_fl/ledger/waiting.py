@@ -10,7 +10,7 @@ from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
 from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fabric_fl.ledger.records import RecordCalls
-from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.status import TaskStatus, Unsettled
 from fl_chaincode.records import (
     ACTIVE,
     CLOSE,
@@ -36,6 +36,10 @@ _WORDS = {
     "exchange": "continue computing",
     "reveal": "publish the update",
     "result": "recompute the round",
+    "commit": "commit the model",
+    "decision": "vote on the round",
+    "scores": "publish scores",
+    "settlement": "settle the payments",
     "patients": "have new patients",
 }
 _STILL_NEEDED = ("", "a third organisation is", "two more organisations are", "three organisations are")
@@ -48,7 +52,9 @@ class Wait:
     Attributes:
         what: The step: "join" (join the task), "patients" (add new patients for a repeated analysis), "selection"
             (become selectable as a trainer), "update" (submit an update), "exchange" (send a message in a linked
-            analysis), "reveal" (open the commitment to an update) or "result" (recompute the aggregate).
+            analysis), "reveal" (open the commitment to an update), "result" (recompute the aggregate), "commit" (commit
+            a result that has a quorum), "decision" (close, abort or repeat a round that has no such result), "scores"
+            (reveal the scores of an ended task) or "settlement" (have its rounds paid).
         organisations: The MSP IDs of the awaited organisations.
     """
 
@@ -128,9 +134,23 @@ class NewPatients(Standstill):
 
 
 def waits(status: TaskStatus) -> tuple[Wait, ...]:
-    """Return the step that a task's current round waits for, as a tuple with one `Wait`; () if there is none."""
+    """Return the step that a task waits for, as a tuple with one `Wait`; () if it has ended and is settled."""
+    if status.finished:
+        return tuple(map(_settlement_wait, status.unsettled[:1]))
+    return _round_waits(status) or (Wait("decision", tuple(sorted(status.round.validators))),)
+
+
+def _settlement_wait(unsettled: Unsettled) -> Wait:
+    done = {*unsettled.openings, *unsettled.settle_votes}
+    done |= {who for who, attestation in unsettled.attestations.items() if attestation.score_commitment is None}
+    validators = tuple(sorted(unsettled.round.validators))
+    return next(iter(_wait_for_missing("scores", validators, done)), Wait("settlement", validators))
+
+
+def _round_waits(status: TaskStatus) -> tuple[Wait, ...]:
+    """Return what the current round waits for; () if only the validators' votes and transactions are missing."""
     round_ = status.round
-    if status.finished or round_.final:
+    if round_.final or (status.ending and not status.submitted):
         return ()
     if round_.status == WAITING:
         if status.renewal is not None and not status.absent:
@@ -146,8 +166,11 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
         return (WithoutUpdate("update", out),)
     if round_.status == OPEN:
         return _wait_for_missing("update", round_.selected, status.submitted)
-    revealing = _wait_for_missing("reveal", round_.included or round_.set or (), status.reveals)
+    if agreeing := status.agreeing:
+        return (Wait("commit", tuple(sorted(attestation.organisation for attestation in agreeing))),)
     attested = {attestation.organisation for attestation in current_attestations(round_, status.attestations)}
+    # Once a validator has attested, the round no longer waits for updates.
+    revealing = () if attested else _wait_for_missing("reveal", round_.included or round_.set or (), status.reveals)
     return revealing or _wait_for_missing("result", round_.validators, attested)
 
 

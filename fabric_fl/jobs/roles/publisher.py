@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections.abc import Iterable
 from pathlib import Path
 
 from fabric_fl.aggregation.files import file_digest, open_blob
@@ -68,13 +69,28 @@ class ModelPublisher:
                 path.unlink()
         self._context.done("published", record.round)
 
-    def sync(self) -> None:
-        """Wait until all published files are on this machine's disk. It does not wait for uploads.
+    def has_published(self, record: Model) -> bool:
+        """Return whether this organisation's store has a committed model and its optimiser state.
+
+        Raises:
+            BlobUnreachableError: The store does not answer.
+        """
+        store = self._context.store
+
+        def has(digest: str) -> bool:
+            if store.is_directory:  # A power cut leaves empty or short files, so the content is checked, once.
+                return (size := store.size(digest)) is not None and self._context.reader.held(digest, size) is not None
+            return store.verified(digest) is not None or store.has(digest)
+
+        return all(has(digest) for digest in (record.digest, record.state) if digest is not None)
+
+    def sync(self, also: Iterable[str] = ()) -> None:
+        """Wait until all published files, and the blobs in `also`, are on this machine's disk; not for uploads.
 
         Other organisations can read a model, and train from it, at once. This organisation sends its next transaction
         only when a power cut can no longer lose the files.
         """
-        self._context.store.sync(self._unsynced)
+        self._context.store.sync(dict.fromkeys((*self._unsynced, *also)))
         self._unsynced.clear()
 
     def finish(self, stop: threading.Event | None) -> None:

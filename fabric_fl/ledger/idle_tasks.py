@@ -1,0 +1,94 @@
+"""Explain a task that stands still: whom or what it waits for, and what would help.
+
+Jobs, `todo`, `doctor` and the task's page all ask `idle_task`. They differ in whether they can see who is at work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+
+from fabric_fl._text import duration
+from fabric_fl.ledger.client import FLLedger
+from fabric_fl.ledger.display_names import all_of, joined
+from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.waiting import Standstill, Wait, waits_or_stop
+
+IDLE_S = 60.0
+"""Seconds without progress after which a task is explained."""
+IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
+_WITHOUT_WORK = ("join", "reveal", "commit", "decision", "settlement")
+"""Steps that a running job takes at once. The others may take hours of training or scoring."""
+
+AtWork = Callable[[Sequence[str]], bool | None]
+"""Returns whether one of these organisations is at work on the task; None if that is unknown."""
+
+
+@dataclass(frozen=True)
+class IdleTask:
+    """Why a task has not advanced.
+
+    Attributes:
+        wait: The step that is missing, and the organisations that have yet to take it.
+        problem: A sentence without its subject, which is the task, and without its full stop.
+        remedy: What would help, in whole sentences.
+        is_certain: Whether it is known that no awaited organisation is at work.
+    """
+
+    wait: Wait
+    problem: str
+    remedy: str
+    is_certain: bool
+
+
+def idle_task(
+    ledger: FLLedger,
+    status: TaskStatus,
+    idle_s: float | None,
+    is_at_work: AtWork = lambda _organisations: None,
+    wait: Wait | None = None,
+) -> IdleTask | None:
+    """Return why a task that is running, or not yet settled, stands still; None if it does not.
+
+    Args:
+        ledger: The ledger, or a local copy of it.
+        status: The task's status.
+        idle_s: Seconds since the task last advanced; None if that is unknown.
+        is_at_work: A task does not stand still while an organisation that it waits for is at work.
+        wait: What the task waits for, if the caller knows more than the ledger shows.
+    """
+    if idle_s is None or idle_s < IDLE_S:
+        return None
+    wait = wait or next(iter(waits_or_stop(ledger, status)), None)
+    if wait is None:
+        return None
+    problem = joined(" ", (f"has not advanced for {duration(idle_s)}. It", str(wait)))
+    if isinstance(wait, Standstill):
+        return IdleTask(wait, problem, _standstill_remedy(wait), is_certain=True)
+    if is_working := is_at_work(wait.organisations):
+        return None
+    is_certain = is_working is not None or wait.what in _WITHOUT_WORK
+    doubt = "" if is_certain else "A job that runs may still be at work. "
+    check = "Check the job at " + all_of(wait.organisations) + ": `fabric-fl doctor` there shows what hinders it. "
+    return IdleTask(wait, problem, doubt + check + _needs(status, wait), is_certain)
+
+
+def _standstill_remedy(wait: Standstill) -> str:
+    if type(wait) is Standstill:
+        return f"{IF_SUSPENDED}."
+    if wait.what == "patients":
+        return "An organisation whose table has new patients starts its job again."
+    return "Its creator can continue it in a new task, or cancel it: `fabric-fl todo` shows how."
+
+
+def _needs(status: TaskStatus, wait: Wait) -> str:
+    """Return a sentence that says which jobs the task cannot do without."""
+    task, quorum = status.task, status.round.q
+    if wait.what == "join":
+        return "There is no time limit for joining."
+    if status.finished:
+        return f"The payments need running jobs at {status.unsettled[0].round.q} of the validators."
+    if wait.what == "commit":
+        return "Any validator that has the attested updates can commit. A restarted job needs fabric-fl 0.9.0 for that."
+    trainers = f"{task.min_updates} of the trainers" if task.masking is None else "all members of a masked group"
+    return f"A round needs running jobs and readable stores at {quorum} of the validators, and at {trainers}."

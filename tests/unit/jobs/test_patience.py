@@ -14,6 +14,7 @@ from waiting import wait_for
 from fabric_fl.blobs import BlobStore, Progress
 from fabric_fl.blobs.notes import note_name
 from fabric_fl.jobs import signs_of_life
+from fabric_fl.jobs.failed_attempts import FailedAttempts
 from fabric_fl.jobs.patience import Patience
 from fabric_fl.jobs.signs_of_life import Lookout, SignOfLife, WatchedMember
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
@@ -128,7 +129,7 @@ def test_the_signs_of_one_step_share_their_first_half_and_those_of_the_next_step
         last = note.read()
         return wait_for(lambda: (new := note.read()) != last and new)
 
-    with SignOfLife(task(), OTHER, store) as sign:
+    with SignOfLife(task(), OTHER, store, FailedAttempts(tmp_path)) as sign:
         for _ in range(2):
             with sign.step():
                 next_sign()  # This one may have been made before the step.
@@ -198,7 +199,7 @@ def test_no_time_counts_while_the_awaited_member_takes_turns_in_this_process(sce
     training.wait(60)
     store = waits.other if is_here else BlobStore(tmp_path / "another network")
     try:
-        with SignOfLife(task(60), OTHER, store) as sign, sign.step():
+        with SignOfLife(task(60), OTHER, store, FailedAttempts(tmp_path)) as sign, sign.step():
             assert waits.wait(most=1000) == seconds
     finally:
         done.set()
@@ -222,7 +223,7 @@ def test_a_job_shows_signs_while_it_works_and_under_a_deadline_only_while_it_tra
             seen.append(note.read())
         return seen[0] != seen[1]
 
-    with SignOfLife(task(patience_s), OTHER, store) as sign:
+    with SignOfLife(task(patience_s), OTHER, store, FailedAttempts(tmp_path)) as sign:
         idle, introduced = changes(), note.read() is not None
         with sign.step():
             working = changes()
@@ -257,7 +258,7 @@ def test_a_job_that_only_retries_a_store_shows_no_further_signs(tmp_path, monkey
     monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.03)
     store, clock = BlobStore(tmp_path), SimpleNamespace(now=0.0)
     monkeypatch.setattr(Clock(monkeypatch), "monotonic", lambda: clock.now)
-    note, sign = store.note(note_name("t", OTHER)), SignOfLife(task(), OTHER, store)
+    note, sign = store.note(note_name("t", OTHER)), SignOfLife(task(), OTHER, store, FailedAttempts(tmp_path))
     with suppress(OSError), sign.step():
         clock.now += 10
         raise OSError

@@ -19,9 +19,15 @@ _TIMEOUT_S = 5.0
 
 def ordered_height(profile: ConnectionProfile) -> int | None:
     """Return the most blocks that one of the profile's orderers has of its channel; None if none answers."""
+    return max(orderer_heights(profile).values(), default=None)
+
+
+def orderer_heights(profile: ConnectionProfile) -> dict[str, int]:
+    """Return how many blocks of its channel each of the profile's orderers has, by name, if it answers."""
     ask = partial(_height, profile.identity, profile.participant.channel)
     with ThreadPoolExecutor(len(profile.orderers) or 1, "orderer") as pool:
-        return max(filter(None, pool.map(ask, profile.orderers)), default=None)
+        heights = zip(profile.orderers, pool.map(ask, profile.orderers), strict=True)
+        return {orderer.name: height for orderer, height in heights if height is not None}
 
 
 def _height(identity: SigningIdentity, channel: str, orderer: Endpoint) -> int | None:

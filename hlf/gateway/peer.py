@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 import grpc
-from fabric_protos.common import configtx_pb2
+from fabric_protos.common import configtx_pb2, ledger_pb2
 from fabric_protos.peer import peer_pb2_grpc
 
 from hlf import protoutil
@@ -73,6 +73,27 @@ def query_own_peers(profile: ConnectionProfile, chaincode: str, *args: str | byt
     """
     peers = profile.peers or (profile.peer,)  # `peer` raises the fitting error if there is none.
     return query_first_peer(peers, profile.identity, profile.participant.channel, chaincode, *args)
+
+
+def peer_height(profile: ConnectionProfile, peer: Endpoint) -> int:
+    """Return how many blocks a peer has of participant.json's channel; raise `EvaluateError` if it does not say."""
+    channel = profile.participant.channel
+    answer = query_peer(peer, profile.identity, channel, "qscc", "GetChainInfo", channel)
+    return int(ledger_pb2.BlockchainInfo.FromString(answer).height)
+
+
+def own_peer_heights(profile: ConnectionProfile) -> dict[Endpoint, int]:
+    """Return the height of each of the organisation's peers that answers; raise `EvaluateError` if none does."""
+    heights: dict[Endpoint, int] = {}
+    errors: list[EvaluateError] = []
+    for peer in profile.peers or (profile.peer,):
+        try:
+            heights[peer] = peer_height(profile, peer)
+        except EvaluateError as error:
+            errors.append(error)
+    if not heights:
+        raise errors[0]
+    return heights
 
 
 def channel_config(profile: ConnectionProfile) -> ChannelConfig:

@@ -113,7 +113,7 @@ def test_the_service_takes_a_task_beside_the_containers(site: Site) -> None:
     site.train("first")
     status = json.loads(site.checkout.run("fabric-fl network status --format json", site.folder).out)
     names = {each["name"] for each in status["processes"]}
-    assert names == {*containers_in(site.folder), "participant-org1", "renewal"}
+    assert names == {*containers_in(site.folder), "participant-org1", "renewal", "watch.peer0-org1"}
 
 
 def test_the_stores_container_has_no_key_but_its_own_and_the_clients(site: Site) -> None:

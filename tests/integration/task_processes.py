@@ -124,11 +124,11 @@ def frozen(home: Path, name: str) -> Iterator[None]:
     """Stop one of a network's processes for a while. Its connections stay open, but it answers nothing."""
     (pid,) = [process.pid for process in runner_of(Home.at(home)).processes() if process.name == name]
     assert pid, f"{name} does not run"
-    os.kill(pid, signal.SIGSTOP)
+    os.killpg(pid, signal.SIGSTOP)  # A peer may be the child of its watch.
     try:
         yield
     finally:
-        os.kill(pid, signal.SIGCONT)
+        os.killpg(pid, signal.SIGCONT)
 
 
 _READY_SECONDS = 300.0

@@ -17,6 +17,7 @@ MONITOR, OFF = "127.0.0.1:9686", "off"
 """The usual address of /healthz and /metrics, and the value that turns them off."""
 SETTINGS_FILE = "service.json"
 _PARTICIPANT, _RENEWAL = "participant-", "renewal"
+_WATCH = "watch."  # No chaincode's name has a dot.
 
 
 @dataclass(frozen=True)
@@ -59,11 +60,11 @@ class ServiceSettings:
 
 def is_service_program(name: str) -> bool:
     """Return whether a process is one of `service_programs`, on which no node depends."""
-    return name == _RENEWAL or name.startswith(_PARTICIPANT)
+    return name == _RENEWAL or name.startswith((_PARTICIPANT, _WATCH))
 
 
 def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:
-    """Return the standing participant of each organisation on this machine, and the renewal of certificates.
+    """Return the standing participant of each organisation on this machine, the renewal, and containers' watches.
 
     The first participant has the monitoring port, whose problems and nodes are those of the whole machine.
     """
@@ -85,4 +86,19 @@ def service_programs(home: Home, settings: ServiceSettings) -> list[Program]:
     return [
         *participants,
         Program(_RENEWAL, (sys.executable, "-m", "fabric_fl.network.site.renewing"), environment),
+        *_container_watches(home, environment),
     ]
+
+
+def _container_watches(home: Home, environment: Mapping[str, str]) -> list[Program]:
+    """Return a watch for each peer that runs in Docker, whose image has no Python. A native peer has its own."""
+    plan = load(home)
+    if plan.runtime != "docker" or plan.guests:
+        return []
+    from fabric_fl.network.fabric.layout import Layout
+    from fabric_fl.network.fabric.programs import container_watch
+    from fabric_fl.network.fabric.topology import load_topology
+
+    topology = load_topology(plan.consortium, Layout.of(home))
+    own = topology.part(plan.here) if plan.here else topology
+    return [Program(_WATCH + peer.name, container_watch(peer), environment) for peer in own.peers]

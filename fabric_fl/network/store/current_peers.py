@@ -9,12 +9,9 @@ import logging
 import time
 from dataclasses import replace
 
-from fabric_protos.common import ledger_pb2
-
-from hlf.gateway import EvaluateError
 from hlf.gateway.orderer import ordered_height
-from hlf.gateway.peer import query_peer
-from hlf.profile import ConnectionProfile, Endpoint
+from hlf.gateway.peer import own_peer_heights
+from hlf.profile import ConnectionProfile
 
 _LAG_S = 30.0
 """Seconds that a running store allows its peer for new blocks. On a busy channel, every peer lacks the newest."""
@@ -56,7 +53,7 @@ class CurrentPeers:
         """
         if self.is_awaiting_orderers or time.monotonic() >= self._next_check_at:
             self._follow_orderers(profile)
-        heights = _peer_heights(profile)
+        heights = own_peer_heights(profile)
         highest = max(heights.values())
         if highest < self._required:
             self._required = min(self._required, ordered_height(profile) or self._required)
@@ -79,19 +76,3 @@ class CurrentPeers:
                 cause % profile.file,
             )
         self._has_warned = ordered is None
-
-
-def _peer_heights(profile: ConnectionProfile) -> dict[Endpoint, int]:
-    """Return the height of each of the organisation's peers that answers; raise `EvaluateError` if none does."""
-    channel = profile.participant.channel
-    heights: dict[Endpoint, int] = {}
-    errors: list[EvaluateError] = []
-    for peer in profile.peers or (profile.peer,):
-        try:
-            answer = query_peer(peer, profile.identity, channel, "qscc", "GetChainInfo", channel)
-            heights[peer] = ledger_pb2.BlockchainInfo.FromString(answer).height
-        except EvaluateError as error:
-            errors.append(error)
-    if not heights:
-        raise errors[0]
-    return heights

@@ -25,7 +25,7 @@ def test_only_peers_that_are_not_behind_are_asked(course, monkeypatch, caplog):
     now = SimpleNamespace(seconds=0)
     monkeypatch.setattr(current_peers, "time", SimpleNamespace(monotonic=lambda: now.seconds))
     monkeypatch.setattr(current_peers, "ordered_height", lambda _: now.ordered)
-    monkeypatch.setattr(current_peers, "_peer_heights", lambda _: dict(enumerate(now.heights)))
+    monkeypatch.setattr(current_peers, "own_peer_heights", lambda _: dict(enumerate(now.heights)))
     peers, profile = CurrentPeers(), ConnectionProfile(Path("connection.json"), "Org1MSP", (), (), (), ())
 
     for step in course:

@@ -264,7 +264,11 @@ def test_the_service_runs_beside_the_containers_and_ends_with_them(home, program
     try:
         runner.run(programs)
 
-        assert [each.name for each in Supervisor(home).processes()] == ["renewal"]
+        assert [each.name for each in Supervisor(home).processes()] == [
+            "renewal",
+            "watch.peer0-org1",
+            "watch.peer0-org2",
+        ]
         assert {"renewal", "peer0-org1"} <= {each.name for each in runner.processes()}
         assert runner.log_command("renewal", 1, follow=False)[-1] == str(home.logs / "renewal.log")
         assert str(docker.place / "bin") in home.supervisor_config.read_text(), "systemd's PATH lacks this docker"

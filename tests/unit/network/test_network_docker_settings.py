@@ -107,6 +107,8 @@ def programs_of(text: str) -> dict[str, configparser.SectionProxy]:
 def natively(section: configparser.SectionProxy, directory: Path) -> dict[str, object]:
     said = {name: value.replace("%%", "%") for name, value in section.items()}
     program, *arguments = shlex.split(said.pop("command"))
+    if "fabric_fl.network.fabric.watched_peer" in arguments:  # Beside Docker, the watch is a program of the service.
+        program, *arguments = arguments[5:]
     environment = dict(re.findall(r'(\w+)="([^"]*)"', said.pop("environment")))
     return {
         **settings(Path(program).name, arguments, environment, lambda path: directory / path),

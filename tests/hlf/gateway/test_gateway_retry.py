@@ -90,6 +90,14 @@ def test_the_wait_for_an_overloaded_peer_doubles_up_to_twenty_seconds(transactio
     assert waits == [5, 10, 20, 20]
 
 
+def test_the_wait_is_short_again_after_the_peer_has_restarted(transaction, server, monkeypatch):
+    waits, status = [], SubmittedTransaction.status
+    monkeypatch.setattr(SubmittedTransaction, "status", lambda self, timeout: waits.append(timeout) or status(self))
+    server.script["CommitStatus"].extend([LATE, LATE, LOST])
+    assert submit_until_committed(transaction, patient()).successful
+    assert waits == [5, 10, 20, 5]
+
+
 def test_a_transaction_found_invalid_is_reported_as_such(transaction, server):
     server.script["Submit"].append(Failure(grpc.StatusCode.UNAVAILABLE, "lost", after=True))
     server.codes[transaction.transaction_id] = 12

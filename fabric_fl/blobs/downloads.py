@@ -33,6 +33,7 @@ class Downloads:
 
     Attributes:
         meter: The progress of the running downloads.
+        has_failed: Whether a source has been unreachable since the last download succeeded.
 
     Args:
         folder: The folder of the partial files, which outlasts the process. None keeps no such files.
@@ -40,7 +41,7 @@ class Downloads:
 
     def __init__(self, folder: Path | None) -> None:
         self._folder = folder if portability.is_posix() else None  # Windows cannot rename a locked file.
-        self._is_swept = False
+        self._is_swept = self.has_failed = False
         self.meter = Meter("downloads")
 
     def receive(self, target: Directory, digest: str, size: int, source: Source, *, durable: bool) -> None:
@@ -54,25 +55,32 @@ class Downloads:
         """
         self.meter.start(digest, size)
         try:
-            opened = self._open(digest) if size > CHUNK else None
-            if opened is None:
-                target.receive(digest, self.meter.counted(digest, source(0)), durable=durable)
-                return
-            path, file = opened
-            with file:
-                try:
-                    self._complete(target, file, digest, size, source)
-                except BaseException as error:
-                    is_resumable = isinstance(error, BlobMissingError | BlobUnreachableError | BlobCorruptError)
-                    if not os.fstat(file.fileno()).st_size or (isinstance(error, Exception) and not is_resumable):
-                        path.unlink(missing_ok=True)
-                    raise
-                if not target.adopt(digest, path, durable=durable):  # It is on another file system.
-                    file.seek(0)
-                    target.receive(digest, iter(lambda: file.read(CHUNK), b""), durable=durable)
-                    path.unlink()
+            self._receive(target, digest, size, source, durable=durable)
+        except BlobUnreachableError:
+            self.has_failed = True
+            raise
         finally:
             self.meter.end(digest)
+        self.has_failed = False
+
+    def _receive(self, target: Directory, digest: str, size: int, source: Source, *, durable: bool) -> None:
+        opened = self._open(digest) if size > CHUNK else None
+        if opened is None:
+            target.receive(digest, self.meter.counted(digest, source(0)), durable=durable)
+            return
+        path, file = opened
+        with file:
+            try:
+                self._complete(target, file, digest, size, source)
+            except BaseException as error:
+                is_resumable = isinstance(error, BlobMissingError | BlobUnreachableError | BlobCorruptError)
+                if not os.fstat(file.fileno()).st_size or (isinstance(error, Exception) and not is_resumable):
+                    path.unlink(missing_ok=True)
+                raise
+            if not target.adopt(digest, path, durable=durable):  # It is on another file system.
+                file.seek(0)
+                target.receive(digest, iter(lambda: file.read(CHUNK), b""), durable=durable)
+                path.unlink()
 
     def forget(self, digest: str) -> None:
         """Delete a blob's partial file, if there is one."""

@@ -105,6 +105,11 @@ class ContractCalls:
         self._lacks: set[str] = set()  # The queries whose newest arguments the contract has rejected.
         self._origin: ContractCalls | None = None  # In a derived client: the original, which records outages for both.
 
+    @property
+    def is_unanswered(self) -> bool:
+        """Whether a call is under way, or the last one has failed without an answer of the contract."""
+        return self._unanswered_since is not None
+
     def tolerant(self) -> Self:
         """Return a client for lists and histories, which omits the fields that a newer contract has added to records.
 

@@ -4,6 +4,7 @@ import argparse
 import json
 from collections import Counter
 
+from .batch import run_seeds
 from .history import History
 
 parser = argparse.ArgumentParser(prog="python -m simulator", description=__doc__)
@@ -18,12 +19,9 @@ if options.last is None:
     raise SystemExit(bool(history.verdict.findings))
 
 totals = Counter()
-for seed in range(int(options.first), options.last + 1):
-    history = History.of_seed(seed)
-    totals.update({"histories": 1, "faults": len(history.faults.caused), "models compared": history.verdict.compared})
-    totals.update([f"waits, because {history.verdict.excuse}"] if history.verdict.excuse else [])
-    if history.verdict.findings:
-        totals.update(["with findings", *history.verdict.findings])
-        print(f"Seed {seed}:", history.shortened().report(), sep="\n", flush=True)
-print(*(f"{count:7} {name}" for name, count in totals.items()), sep="\n")
-raise SystemExit(bool(totals["with findings"]))
+for counts, report in run_seeds(range(int(options.first), options.last + 1)):
+    totals += counts + Counter({"histories with findings": bool(report)})
+    if report:
+        print(report, flush=True)
+print(*(f"{count:7} {name}" for name, count in sorted(totals.items())), sep="\n")
+raise SystemExit(bool(totals["histories with findings"]))

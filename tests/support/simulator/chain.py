@@ -28,13 +28,15 @@ class Chain:
     Attributes:
         states: The world state after each block.
         written_at: When a transaction last changed the state.
+        ended_at: When the task had ended and was settled; None until then.
+        settled_at: When each round was settled, by its number.
     """
 
     def __init__(self, history):
         self._history, self.ledger = history, MemoryLedger(history.scenario.members)
         self.states, self.signed, self.peers = [self.ledger.state()], {}, []
-        self.written_at = 0.0
-        self._answers = {}
+        self.written_at, self.ended_at, self.settled_at = 0.0, None, {}
+        self._answers, self._unsettled = {}, set()
 
     def evaluate(self, height, caller, function, args):
         key = (height, caller.msp_id, function, args)
@@ -54,15 +56,23 @@ class Chain:
         self.states.append(self.ledger.state())
         name = H("a transaction in memory", self.ledger.height, 0)
         self.signed[name] = SignedCall(caller.msp_id, call)
+        for peer in self.peers:
+            peer.catch_up()
         clock = self._history.clock
         clock.active_at = clock.now
         if is_valid and transaction.state.writes:
             self.written_at = clock.now
+        if call[0].startswith("rounds:") and self.ended_at is None:
+            self._note_progress(self._history.ledger.head(call[1]), clock.now)
         short = (argument for argument in call[2:] if len(argument) < 20)
         self._history.log(caller.msp_id, call[0], *short, "" if is_valid else "conflicts")
-        for peer in self.peers:
-            peer.catch_up()
         return Status(name, 0 if is_valid else MVCC_READ_CONFLICT, self.ledger.height)
+
+    def _note_progress(self, head, now):
+        self.settled_at |= dict.fromkeys(self._unsettled.difference(head.unsettled), now)
+        self._unsettled = set(head.unsettled)
+        if head.status != "running" and not head.unsettled:
+            self.ended_at = now
 
 
 class Peer:
@@ -101,6 +111,8 @@ class Peer:
         if clock.process is None:  # The simulation's own calls take no time.
             order()
             return transaction.outcome.payload
+        if function == "attestations:Submit":
+            self._history.verdict.note_attestation(clock.process.member, args[-1])
         fault, statuses = faults.draw(f"sending {function}", only=("lost reply", "dies sending")), []
         delay = self._history.scenario.block_s + (fault.seconds if fault else 0)
         clock.spawn(lambda: statuses.append(order()), after=delay)

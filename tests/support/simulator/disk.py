@@ -15,10 +15,14 @@ def mark_synced(descriptor):
     os.utime(descriptor, ns=(_SYNCED_NS, _SYNCED_NS))
 
 
+def is_synced(path):
+    return path.stat().st_mtime_ns == _SYNCED_NS
+
+
 def cut_power(folder, *, keeps_names):
     """Lose each file that has not been synced since its last write: it is left empty, or vanishes."""
     for path in folder.rglob("*"):
-        if path.is_file() and path.stat().st_mtime_ns != _SYNCED_NS:
+        if path.is_file() and not is_synced(path):
             path.write_bytes(b"") if keeps_names else path.unlink()
 
 

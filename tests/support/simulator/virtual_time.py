@@ -3,6 +3,7 @@
 import heapq
 import itertools
 import math
+import threading
 from contextlib import nullcontext, suppress
 
 from greenlet import GreenletExit, getcurrent, greenlet
@@ -74,6 +75,16 @@ class Event:
 
     def wait(self, timeout=None):
         return self._changed.wait_for(self.is_set, timeout)
+
+
+class InThisThread:
+    """A scheduler that is virtual for the calling thread. Threads that earlier tests have left keep the real one."""
+
+    def __init__(self, clock):
+        self._clock, self._real, self._thread = clock, Scheduler(), threading.get_ident()
+
+    def __getattr__(self, name):
+        return getattr(self._clock if threading.get_ident() == self._thread else self._real, name)
 
 
 class VirtualClock(Scheduler):

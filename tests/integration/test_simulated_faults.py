@@ -1,0 +1,270 @@
+"""Single faults and known combinations, in the simulation: what each costs a task with the default waits.
+
+The limits follow from docs/reference/timeouts.md, and docs/operate/faults.md reports them.
+"""
+
+from math import inf
+
+import pytest
+from simulator.faults import Fault
+from simulator.history import History
+from simulator.member import TASK
+from simulator.scenario import Scenario
+
+THREE, FIVE = ["Org1", "Org2", "Org3"], ["Org1", "Org2", "Org3", "Org4", "Org5"]
+SILENCE_S, SILENCE_AGAIN_S, NO_SIGN_S = 180, 60, 300
+WORK_S = 90
+"""Two rounds of training and transactions, and the lateness of the simulation's timers."""
+HANGS = 1
+NEWEST_FOUR, ALL, OLDEST, OLDEST_FOUR = 2, 3, 6, 7
+"""Which of its blobs a member loses."""
+
+
+def run(*faults, members=THREE, minority=("Org3",), healing_s=2000, training_s=5, excuse="", **settings):
+    task = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, **settings}
+    scenario = Scenario(members, list(minority), task, training_s=training_s, healing_s=healing_s)
+    history = History(scenario, faults=[Fault(*fault) for fault in faults]).run()
+    assert not history.verdict.findings, history.report()
+    assert len(history.faults.caused) == len(faults), history.report()
+    assert history.verdict.excuse == excuse
+    return history
+
+
+def seconds(history):
+    """Return when the task has ended and was settled."""
+    return history.chain.ended_at
+
+
+def statuses(history):
+    return [round_.status for round_ in history.ledger.rounds(TASK)]
+
+
+def codes(history, msp_id):
+    return {notice.code for notice in history.members[msp_id].notices}
+
+
+@pytest.mark.parametrize("settings", [{}, {"masking": True}, {"sending": "in two steps"}], ids=str)
+def test_honest_members_that_train_for_long_get_no_warning_and_no_advice(settings):
+    history = run(training_s=1500, **settings)
+
+    assert statuses(history) == ["committed"] * 2
+    assert history.ledger.model(TASK, 2).included == tuple(THREE)
+    assert history.verdict.compared == 2
+    for member in history.members.values():
+        assert codes(history, member.id) == {"FL-NOTE-WAITING"}
+        assert not any("has not advanced" in notice for notice in member.notices)
+
+
+@pytest.mark.parametrize("step", ["trained", "submitted", "published", "aggregated", "scored", "attested"])
+@pytest.mark.parametrize("kind", ["killed", "power cut"])
+def test_a_restart_costs_only_its_own_time(kind, step):
+    history = run((f"Org3/1/{step}/1", kind, 20))
+
+    assert statuses(history) == ["committed"] * 2
+    assert seconds(history) < 20 + WORK_S
+
+
+@pytest.mark.parametrize(
+    ("kind", "variant"),
+    [
+        ("switched off", HANGS),
+        ("frozen", 0),
+        ("full disk", 0),
+        ("peer down", 0),
+        ("peer behind", 0),
+        ("cannot read", 0),
+        ("cannot read", HANGS),
+        ("store unreachable", HANGS),
+        ("crashes at start", 0),
+    ],
+)
+def test_a_member_with_a_lasting_fault_costs_each_wait_at_most_five_minutes(kind, variant):
+    killed = [("Org3/1/journaled/1", "killed", 1)] * (kind == "crashes at start")
+
+    history = run(("Org3/1/trained/1", kind, inf, variant), *killed, healing_s=10, training_s=20)
+
+    assert statuses(history) == ["committed"] * 2
+    assert seconds(history) < 2 * NO_SIGN_S + 4 * SILENCE_AGAIN_S + 2 * WORK_S
+
+
+@pytest.mark.parametrize("variant", [0, 1], ids=["with an exception", "killed"])
+@pytest.mark.parametrize("work", ["training", "aggregation", "scoring"])
+def test_a_member_that_crashes_in_a_loop_is_given_up_after_three_attempts(work, variant):
+    training_s, restart_s = 400, 30
+
+    history = run(("Org3/1/joined/1", f"crashes in {work}", inf, variant), healing_s=10, training_s=training_s)
+
+    attempts_s, rounds_s = 3 * (1.2 * training_s + restart_s), 2 * 1.5 * training_s
+    assert seconds(history) < attempts_s + rounds_s + 2 * SILENCE_S + WORK_S
+    assert "FL-WARN-FAILING-JOB" in codes(history, "Org3")
+
+
+def test_a_job_that_is_stopped_in_order_again_and_again_is_waited_for():
+    stops = [(f"Org3/1/training/{count}", "stopped", 20) for count in range(1, 6)]
+
+    history = run(*stops, training_s=400, healing_s=9000)
+
+    assert history.ledger.model(TASK, 1).included == tuple(THREE)
+    assert "FL-WARN-FAILING-JOB" not in codes(history, "Org3")
+
+
+def test_a_member_is_waited_for_again_once_its_training_has_succeeded():
+    history = run(("Org3/1/joined/1", "crashes in training", 2100), training_s=400, healing_s=9000, rounds=6)
+
+    assert history.ledger.model(TASK, 1).included == ("Org1", "Org2")
+    assert history.ledger.model(TASK, 6).included == tuple(THREE)
+
+
+LATE_UPDATE = ("Org3/1/submitted/1", "killed", 350)
+
+
+def test_restarts_between_attestation_and_commit_end_in_the_attested_model():
+    history = run(LATE_UPDATE, ("Org1/1/attested/1", "killed", 200), ("Org2/1/attested/1", "killed", 200))
+
+    assert statuses(history) == ["committed"] * 2
+    assert history.ledger.model(TASK, 1).included == ("Org1", "Org2")
+    assert seconds(history) < NO_SIGN_S + 200 + WORK_S
+
+
+def test_a_validator_that_returns_commits_the_result_of_a_quorum_that_is_away():
+    history = run(LATE_UPDATE, ("Org1/1/attested/1", "killed", 900), ("Org2/1/attested/1", "killed", 900))
+
+    (commit,) = (line.split() for line in history.lines if line.endswith("rounds:Commit 1"))
+    assert commit[1] == "Org3"
+    assert history.ledger.model(TASK, 1).included == ("Org1", "Org2")
+
+
+def test_a_validator_that_has_missed_the_second_attempt_attests_it_late():
+    history = run(
+        LATE_UPDATE,
+        ("Org2/1/scored/1", "killed", 500),
+        ("Org1/1/attested/1", "killed", 250),
+        ("Org1/1/voted to close/1", "killed", 100),
+    )
+
+    assert history.ledger.model(TASK, 1).attested_by == ("Org2", "Org3")
+    assert [each.attestation.attempt for each in history.ledger.attestations(TASK, 1)] == [2, 2, 2]
+
+
+def test_an_attestation_that_arrives_after_a_restart_loses_no_model_and_holds_up_no_payment():
+    history = run(
+        ("Org3/1/submitted/1", "killed", 215),
+        ("Org1/1/sending attestations:Submit/1", "dies sending", 70),
+        ("Org2/2/committed/1", "switched off", inf),
+        minority=["Org2"],
+        healing_s=400,
+    )
+
+    assert statuses(history) == ["committed"] * 2
+
+
+def test_an_attester_computes_a_lost_model_again():
+    """Org3 only trains, so it cannot compute the model itself."""
+    history = run(
+        ("Org1/2/published/1", "lost blobs", 0),
+        ("Org2/2/published/1", "lost blobs", 0),
+        ("Org4/2/published/1", "switched off", inf),
+        members=[*THREE, "Org4"],
+        minority=["Org4"],
+        validators=["Org1", "Org2", "Org4"],
+        healing_s=50,
+    )
+
+    assert statuses(history) == ["committed"] * 2
+
+
+def test_lost_scores_do_not_keep_a_task_from_stopping_early():
+    stop = {"metric": "loss", "patience": 2, "min_delta": 0.9}
+
+    history = run(("Org3/1/attested/1", "restored", 5, 3), rounds=14, stop=stop)
+
+    assert history.ledger.head(TASK).j <= 6
+    assert seconds(history) < WORK_S
+
+
+def test_votes_that_are_split_between_closing_and_aborting_end_in_an_abort():
+    """Org1 attests alone. Org2 cannot fetch enough updates, and Org3 is away."""
+    history = run(
+        ("Org3/1/published/1", "switched off", inf),
+        ("Org1/1/attested/1", "lost blobs", 0, NEWEST_FOUR),
+        ("Org2/1/published/1", "killed", 400),
+        healing_s=500,
+    )
+
+    assert statuses(history) == ["aborted", "committed", "committed"]
+
+
+def test_a_validator_that_cannot_fetch_a_past_round_holds_up_its_payment_for_a_minute():
+    losses = [(f"{member}/2/published/1", "lost blobs", 0, OLDEST_FOUR) for member in ("Org1", "Org2")]
+
+    history = run(("Org3/1/published/1", "killed", 30), *losses, training_s=20, rounds=12)
+
+    assert history.chain.settled_at[1] < 30 + 60 + WORK_S
+
+
+def test_a_validator_that_lacks_a_past_model_takes_part_in_later_rounds():
+    losses = [(f"{member}/2/published/1", "lost blobs", 0, OLDEST) for member in ("Org1", "Org2")]
+
+    history = run(("Org3/1/published/1", "power cut", 30), *losses)
+
+    assert history.ledger.model(TASK, 2).included == tuple(THREE)
+
+
+def test_nobody_waits_for_the_scores_of_a_validator_that_was_outvoted():
+    faults = [("Org4/1/trained/1", "store unreachable", 500), ("Org5/1/published/1", "switched off", inf)]
+
+    history = run(*faults, members=FIVE, minority=["Org5"], healing_s=600, training_s=100, rounds=6)
+
+    assert "Org4" not in history.ledger.model(TASK, 1).included
+    assert history.chain.settled_at[1] < history.chain.settled_at[3]
+
+
+def test_a_job_that_is_started_again_and_again_without_working_is_not_waited_for():
+    faults = [("Org3/1/joined/1", "crashes at start", inf), ("Org3/1/submitted/1", "peer behind", inf)]
+
+    history = run(*faults, ("Org3/1/published/1", "killed", 1), healing_s=100)
+
+    assert seconds(history) < 2 * NO_SIGN_S + 4 * SILENCE_AGAIN_S
+
+
+def test_a_job_that_keeps_failing_to_fetch_the_model_is_not_waited_for():
+    members = [*FIVE, "Org6"]
+
+    history = run(("Org6/1/published/1", "cannot read", inf, HANGS), members=members, minority=["Org6"], healing_s=10)
+
+    assert seconds(history) < 2 * NO_SIGN_S + 4 * SILENCE_AGAIN_S
+
+
+def test_a_task_whose_model_is_lost_everywhere_can_be_cancelled():
+    losses = [(f"{member}/1/submitted/1", "lost blobs", 0, ALL) for member in THREE]
+
+    history = run(*losses, healing_s=10, excuse="the newest model is lost")
+
+    assert history.ledger.head(TASK).status == "cancelled"
+
+
+@pytest.mark.parametrize("step", ["aggregated", "published"])
+def test_a_blob_that_vanishes_during_a_round_ends_no_job_with_a_bare_exception(step):
+    history = run((f"Org3/1/{step}/1", "lost blobs", 0, ALL))
+
+    assert history.ledger.head(TASK).j == 2
+
+
+def test_a_full_disk_ends_a_masked_job_with_an_explanation():
+    history = run(("Org3/1/aggregated/1", "full disk", 100), masking=True)
+
+    assert any("Org3 fails: FL-JOURNAL" in line for line in history.lines)
+
+
+@pytest.mark.parametrize(
+    ("fault", "said"),
+    [
+        (("Org3/2/trained/1", "killed", inf), "It waits for Org3 to train. Check the job at Org3"),
+        (("Org3/2/attested/1", "killed", inf), "It waits for Org3 to publish scores. Check the job at Org3"),
+    ],
+)
+def test_after_a_minute_each_job_says_whom_the_task_waits_for_and_what_would_help(fault, said):
+    history = run(fault, healing_s=10)
+
+    for member in "Org1", "Org2":
+        assert any(said in notice for notice in history.members[member].notices)

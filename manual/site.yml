@@ -77,6 +77,7 @@ nav:
       - train/common-errors.md
   - Operate:
       - operate/participant.md
+      - operate/faults.md
       - operate/cluster.md
       - operate/operations.md
       - operate/upgrading.md

@@ -158,6 +158,13 @@ def test_an_attestation_that_arrives_after_a_restart_loses_no_model_and_holds_up
     assert statuses(history) == ["committed"] * 2
 
 
+def test_scores_that_were_made_again_while_an_attestation_was_under_way_count_as_lost():
+    history = run(("Org1/1/sending attestations:Submit/1", "restored", 1, 3))
+
+    assert "Org1" not in history.ledger.find_settlement(TASK, 1).scorers
+    assert seconds(history) < WORK_S
+
+
 def test_an_attester_computes_a_lost_model_again():
     """Org3 only trains, so it cannot compute the model itself."""
     history = run(

@@ -196,6 +196,21 @@ def test_a_download_continues_from_a_server_that_ignores_ranges(server, tmp_path
     assert rest == DATA[1_500_000:]
 
 
+def test_the_temporary_file_of_a_killed_process_goes_after_an_hour(tmp_path, monkeypatch):
+    left, foreign, store = tmp_path / f".{DIGEST[:16]}-k3_x9abc.part", tmp_path / ".notes.part", BlobStore(tmp_path)
+    left.touch()
+    foreign.touch()
+    os.utime(left, (0, 0))  # A new link to an old file looks like this.
+
+    store.delete_abandoned()
+    assert left.exists()
+
+    later = foreign.stat().st_ctime + 3700
+    monkeypatch.setattr("time.time", lambda: later)
+    store.delete_abandoned()
+    assert list(tmp_path.iterdir()) == [foreign]
+
+
 def test_partial_files_go_with_their_blob_or_after_a_week(server, tmp_path):
     deleted, old, recent = (tmp_path / f".{digit * 64}.partial" for digit in "123")
     for path in (deleted, old, recent):

@@ -155,6 +155,16 @@ def test_the_listing_deletes_nothing_and_its_figures_are_those_of_the_disk(call,
     assert call("store", "free", "--all").stdout == "There is nothing to free.\n"
 
 
+def test_freeing_deletes_what_a_killed_job_has_left_in_the_store(call, site, monkeypatch):
+    monkeypatch.setattr("fabric_fl.blobs.downloads._UNFINISHED_S", -1)
+    left = site / "blobs" / f".{'a' * 16}-k3_x9abc.part"
+    left.write_bytes(b"the beginning of a blob")
+
+    free(call)
+
+    assert not left.exists()
+
+
 def test_only_journals_and_scaffold_leave_the_private_folder(call, site):
     private = site / "private"
     for name in ("own/00000004.safetensors", "local/00000004.safetensors", "scaffold/00000004.safetensors"):

@@ -204,9 +204,9 @@ def test_votes_that_are_split_between_closing_and_aborting_end_in_an_abort():
 def test_a_validator_that_cannot_fetch_a_past_round_holds_up_its_payment_for_a_minute():
     losses = [(f"{member}/2/published/1", "lost blobs", 0, OLDEST_FOUR) for member in ("Org1", "Org2")]
 
-    history = run(("Org3/1/published/1", "killed", 30), *losses, training_s=20, rounds=12)
+    history = run(("Org3/1/published/1", "killed", 70), *losses, training_s=20, rounds=12)
 
-    assert history.chain.settled_at[1] < 30 + 60 + WORK_S
+    assert history.chain.settled_at[1] < 70 + 60 + WORK_S
 
 
 def test_a_validator_that_lacks_a_past_model_takes_part_in_later_rounds():
@@ -220,10 +220,10 @@ def test_a_validator_that_lacks_a_past_model_takes_part_in_later_rounds():
 def test_nobody_waits_for_the_scores_of_a_validator_that_was_outvoted():
     faults = [("Org4/1/trained/1", "store unreachable", 500), ("Org5/1/published/1", "switched off", inf)]
 
-    history = run(*faults, members=FIVE, minority=["Org5"], healing_s=600, training_s=100, rounds=6)
+    history = run(*faults, members=FIVE, minority=["Org5"], healing_s=360, training_s=100, rounds=6)
 
     assert "Org4" not in history.ledger.model(TASK, 1).included
-    assert history.chain.settled_at[1] < history.chain.settled_at[3]
+    assert history.chain.settled_at[1] < 2 * NO_SIGN_S + 3 * 100
 
 
 def test_a_job_that_is_started_again_and_again_without_working_is_not_waited_for():
@@ -235,9 +235,10 @@ def test_a_job_that_is_started_again_and_again_without_working_is_not_waited_for
 
 
 def test_a_job_that_keeps_failing_to_fetch_the_model_is_not_waited_for():
-    members = [*FIVE, "Org6"]
+    """Each of its steps fails only after the timeouts of six stores."""
+    members = [*FIVE, "Org6", "Org7"]
 
-    history = run(("Org6/1/published/1", "cannot read", inf, HANGS), members=members, minority=["Org6"], healing_s=10)
+    history = run(("Org7/1/published/1", "cannot read", inf, HANGS), members=members, minority=["Org7"], healing_s=10)
 
     assert seconds(history) < 2 * NO_SIGN_S + 4 * SILENCE_AGAIN_S
 

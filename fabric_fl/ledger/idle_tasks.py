@@ -12,13 +12,13 @@ from fabric_fl._text import duration
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of, joined
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.waiting import Standstill, Wait, waits_or_stop
+from fabric_fl.ledger.waiting import Standstill, Wait, commit_wait, waits_or_stop
 
 IDLE_S = 60.0
 """Seconds without progress after which a task is explained."""
 IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
-_WITHOUT_WORK = ("join", "reveal", "commit", "decision", "settlement")
-"""Steps that a running job takes at once. The others may take hours of training or scoring."""
+_WITHOUT_WORK = ("join", "commit", "decision", "settlement")
+"""Steps that a running job takes at once. The others may take hours of training, scoring or uploading."""
 
 AtWork = Callable[[Sequence[str]], bool | None]
 """Returns whether one of these organisations is at work on the task; None if that is unknown."""
@@ -62,15 +62,20 @@ def idle_task(
     wait = wait or next(iter(waits_or_stop(ledger, status)), None)
     if wait is None:
         return None
-    problem = joined(" ", (f"has not advanced for {duration(idle_s)}. It", str(wait)))
     if isinstance(wait, Standstill):
-        return IdleTask(wait, problem, _standstill_remedy(wait), is_certain=True)
+        return IdleTask(wait, _problem(wait, idle_s), _standstill_remedy(wait), is_certain=True)
     if is_working := is_at_work(wait.organisations):
         return None
+    if is_working is not None and wait.what == "result":  # A quorum does not wait for validators that are not at work.
+        wait = commit_wait(status) or wait
     is_certain = is_working is not None or wait.what in _WITHOUT_WORK
     doubt = "" if is_certain else "A job that runs may still be at work. "
     check = "Check the job at " + all_of(wait.organisations) + ": `fabric-fl doctor` there shows what hinders it. "
-    return IdleTask(wait, problem, doubt + check + _needs(status, wait), is_certain)
+    return IdleTask(wait, _problem(wait, idle_s), doubt + check + _needs(status, wait), is_certain)
+
+
+def _problem(wait: Wait, idle_s: float) -> str:
+    return joined(" ", (f"has not advanced for {duration(idle_s)}. It", str(wait)))
 
 
 def _standstill_remedy(wait: Standstill) -> str:
@@ -89,6 +94,8 @@ def _needs(status: TaskStatus, wait: Wait) -> str:
     if status.finished:
         return f"The payments need running jobs at {status.unsettled[0].round.q} of the validators."
     if wait.what == "commit":
-        return "Any validator that has the attested updates can commit. A restarted job needs fabric-fl 0.9.0 for that."
+        return (
+            "Any validator with the attested updates can commit, but a restarted job needs version 0.9.0 or later."
+        )
     trainers = f"{task.min_updates} of the trainers" if task.masking is None else "all members of a masked group"
     return f"A round needs running jobs and readable stores at {quorum} of the validators, and at {trainers}."

@@ -164,13 +164,6 @@ class TaskStatus(Answer):
         return decide(self.round, self.attestations, silence_counts, aggregate=None).kind in (FIX, DISPUTE)
 
     @property
-    def agreeing(self) -> tuple[Attestation, ...]:
-        """The current attempt's attestations of a result that has a quorum; () if none has."""
-        current = current_attestations(self.round, self.attestations)
-        results = [attestation.result for attestation in current]
-        return tuple(each for each in current if results.count(each.result) >= self.round.q)
-
-    @property
     def awaited(self) -> Mapping[str, int]:
         """How many more calls of a contract function the round needs for its next phase, as {function name: count}.
 
@@ -220,6 +213,13 @@ class TaskStatus(Answer):
         rest = _with_cancellation(answer)
         records = {name: rest.pop(name) for name in ("task", "head", "model", "round", "reveals", "attestations")}
         return cls(**records, unsettled=tuple(rest.pop("unsettled")), **fields_of(cls, to_jsonable(rest)))
+
+
+def agreeing(round_: Round, attestations: Mapping[str, Attestation]) -> list[Attestation]:
+    """Return the attestations of the result that has a quorum in a round's current attempt; [] if none has."""
+    current = current_attestations(round_, attestations)
+    results = [attestation.result for attestation in current]
+    return [each for each in current if results.count(each.result) >= round_.q]
 
 
 def _with_cancellation(answer: Mapping[str, Any]) -> dict[str, Any]:

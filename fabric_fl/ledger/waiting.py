@@ -10,7 +10,7 @@ from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
 from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fabric_fl.ledger.records import RecordCalls
-from fabric_fl.ledger.status import TaskStatus, Unsettled
+from fabric_fl.ledger.status import TaskStatus, Unsettled, agreeing
 from fl_chaincode.records import (
     ACTIVE,
     CLOSE,
@@ -141,10 +141,32 @@ def waits(status: TaskStatus) -> tuple[Wait, ...]:
 
 
 def _settlement_wait(unsettled: Unsettled) -> Wait:
-    done = {*unsettled.openings, *unsettled.settle_votes}
-    done |= {who for who, attestation in unsettled.attestations.items() if attestation.score_commitment is None}
-    validators = tuple(sorted(unsettled.round.validators))
-    return next(iter(_wait_for_missing("scores", validators, done)), Wait("settlement", validators))
+    scorers = awaited_scorers(unsettled)
+    return Wait("scores", scorers) if scorers else Wait("settlement", tuple(sorted(unsettled.round.validators)))
+
+
+def awaited_scorers(unsettled: Unsettled) -> tuple[str, ...]:
+    """Return the validators that may still attest a committed round, or reveal scores that count for its payments.
+
+    One that has voted to settle the round sends nothing more.
+    """
+    done = set(unsettled.attestations).difference(unrevealed(unsettled)).union(unsettled.settle_votes)
+    return tuple(sorted(set(unsettled.round.validators) - done))
+
+
+def unrevealed(unsettled: Unsettled) -> list[str]:
+    """Return the validators that have attested a round's committed result, and have yet to reveal their scores."""
+    return [
+        attestation.organisation
+        for attestation in agreeing(unsettled.round, unsettled.attestations)
+        if attestation.score_commitment is not None and attestation.organisation not in unsettled.openings
+    ]
+
+
+def commit_wait(status: TaskStatus) -> Wait | None:
+    """Return the wait for the validators whose result has a quorum to commit it; None if no result has one."""
+    attesters = sorted(attestation.organisation for attestation in agreeing(status.round, status.attestations))
+    return Wait("commit", tuple(attesters)) if attesters and not status.round.final else None
 
 
 def _round_waits(status: TaskStatus) -> tuple[Wait, ...]:
@@ -166,9 +188,11 @@ def _round_waits(status: TaskStatus) -> tuple[Wait, ...]:
         return (WithoutUpdate("update", out),)
     if round_.status == OPEN:
         return _wait_for_missing("update", round_.selected, status.submitted)
-    if agreeing := status.agreeing:
-        return (Wait("commit", tuple(sorted(attestation.organisation for attestation in agreeing))),)
     attested = {attestation.organisation for attestation in current_attestations(round_, status.attestations)}
+    # The commit waits for validators that are still at work, if they are paid for checking.
+    awaits_checkers = status.task.budget and status.task.scoring.checking_percent and attested < set(round_.validators)
+    if (commit := commit_wait(status)) and not awaits_checkers:
+        return (commit,)
     # Once a validator has attested, the round no longer waits for updates.
     revealing = () if attested else _wait_for_missing("reveal", round_.included or round_.set or (), status.reveals)
     return revealing or _wait_for_missing("result", round_.validators, attested)

@@ -20,9 +20,9 @@ NEWEST_FOUR, ALL, OLDEST, OLDEST_FOUR = 2, 3, 6, 7
 """Which of its blobs a member loses."""
 
 
-def run(*faults, members=THREE, minority=("Org3",), healing_s=2000, training_s=5, excuse="", **settings):
+def run(*faults, members=THREE, minority=("Org3",), healing_s=2000, training_s=5, restart_s=30, excuse="", **settings):
     task = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, **settings}
-    scenario = Scenario(members, list(minority), task, training_s=training_s, healing_s=healing_s)
+    scenario = Scenario(members, list(minority), task, training_s=training_s, healing_s=healing_s, restart_s=restart_s)
     history = History(scenario, faults=[Fault(*fault) for fault in faults]).run()
     assert not history.verdict.findings, history.report()
     assert len(history.faults.caused) == len(faults), history.report()
@@ -45,7 +45,7 @@ def codes(history, msp_id):
 
 @pytest.mark.parametrize("settings", [{}, {"masking": True}, {"sending": "in two steps"}], ids=str)
 def test_honest_members_that_train_for_long_get_no_warning_and_no_advice(settings):
-    history = run(training_s=1500, **settings)
+    history = run(training_s=2500, **settings)
 
     assert statuses(history) == ["committed"] * 2
     assert history.ledger.model(TASK, 2).included == tuple(THREE)
@@ -96,6 +96,12 @@ def test_a_member_that_crashes_in_a_loop_is_given_up_after_three_attempts(work, 
 
     attempts_s, rounds_s = 3 * (1.2 * training_s + restart_s), 2 * 1.5 * training_s
     assert seconds(history) < attempts_s + rounds_s + 2 * SILENCE_S + WORK_S
+    assert "FL-WARN-FAILING-JOB" in codes(history, "Org3")
+
+
+def test_crashes_while_a_validator_checks_for_divergence_count_too():
+    history = run(("Org3/1/joined/1", "crashes in scoring", inf), healing_s=10, training_s=100, restart_s=3, worst=10)
+
     assert "FL-WARN-FAILING-JOB" in codes(history, "Org3")
 
 

@@ -14,7 +14,7 @@ from fabric_fl.network.doctor.finding import Finding, Weakness
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
     from fl_chaincode.records import Task
-    from hlf.profilefile import ParticipantFile
+    from hlf.profile import ParticipantFile
 
 
 def idle_tasks_in(folders: Iterable[Path]) -> list[Finding]:
@@ -34,8 +34,8 @@ def idle_tasks_in(folders: Iterable[Path]) -> list[Finding]:
 
 def _idle_tasks(ledger: FLLedger, settings: ParticipantFile, seen: set[str]) -> Iterator[Finding]:
     from fabric_fl.jobs.wait_notices import with_names
-    from fabric_fl.ledger.idle_tasks import idle_task
-    from fabric_fl.ledger.waiting import Stopped
+    from fabric_fl.ledger.idle_tasks import IDLE_S, idle_task
+    from fabric_fl.ledger.waiting import NewPatients, Stopped
     from fabric_fl.reporting.nextstep import idle_seconds
     from fabric_fl.tasks.taskgroup import follows_result, name_of
     from fl_chaincode.records import RUNNING, Head
@@ -48,8 +48,12 @@ def _idle_tasks(ledger: FLLedger, settings: ParticipantFile, seen: set[str]) -> 
         if follows_result(task) or settings.msp_id not in (task.sponsor, *task.trainers, *status.round.validators):
             continue
         seen.add(task.id)
-        idle = idle_task(ledger, status, idle_seconds(ledger, task.id), partial(_is_at_work, task, settings))
-        if idle is not None and not isinstance(idle.wait, Stopped):  # That is a problem, and no mere warning.
+        idle_s = idle_seconds(ledger, task.id) or 0.0
+        idle = idle_task(ledger, status, idle_s, partial(_is_at_work, task, settings))
+        # A stopped task is reported as a problem, and a repeated analysis is meant to wait for weeks.
+        if idle is None or isinstance(idle.wait, Stopped | NewPatients):
+            continue
+        if idle.is_certain or idle_s > task.patience_s + IDLE_S:
             yield Weakness(with_names(f"{name_of(task)} " + idle.problem, ledger), with_names(idle.remedy, ledger))
 
 

@@ -69,6 +69,8 @@ class PeerWatch:
         if max(orderers.values(), default=0) > height:
             # A peer has metrics while it still rebuilds its state, but it answers a query only afterwards.
             height = max((peer_height(profile, peer) for peer in profile.peers if peer.name == self._name), default=0)
+        if 2 * sum(blocks > height for blocks in orderers.values()) <= len(profile.orderers):
+            orderers = {}  # Nothing verifies these heights, so a minority must not restart the others' peers.
         if height and self._stall.observe(height, orderers, time.monotonic()):
             listed = ", ".join(f"{name} has {blocks:,}" for name, blocks in sorted(orderers.items()))
             text = "%s stays at %s blocks, while %s. It is restarted, so that it chooses an orderer again."

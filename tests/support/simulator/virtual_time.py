@@ -12,6 +12,8 @@ from hlf.osutil.scheduler import Scheduler
 
 _SHORTEST_S = 0.001
 _LONGEST_SLACK_S = 10.0
+_SHORT_SLACK_S = 3.0
+"""The same for a timer below a second. These run within a job's step, and a longer step would look like work."""
 
 
 class Process:
@@ -137,7 +139,8 @@ class VirtualClock(Scheduler):
         """Return when a timeout that begins now ends."""
         if seconds is None:
             return math.inf
-        slack = min((self.now - self.active_at) / 2, _LONGEST_SLACK_S) if self.process else 0
+        longest = _LONGEST_SLACK_S if seconds >= 1 else _SHORT_SLACK_S
+        slack = min((self.now - self.active_at) / 2, longest) if self.process else 0
         return self.now + max(seconds, slack, _SHORTEST_S)
 
     def spend(self, seconds):

@@ -254,6 +254,22 @@ def test_a_commit_waits_for_the_answer_of_a_validators_slow_store(scene, monkeyp
     assert waits.patience.is_at_work([OTHER], 1)
 
 
+def test_a_long_step_is_no_work_while_the_ledger_has_not_answered(tmp_path, monkeypatch):
+    monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.03)
+    store, looks = BlobStore(tmp_path), []
+    note = store.note(note_name("t", OTHER))
+    note.write(earlier := bytes(32))
+
+    def awaits_ledger():
+        looks.append(note.read())
+        return len(looks) < 4
+
+    with SignOfLife(task(), OTHER, store, FailedAttempts(tmp_path), awaits_ledger) as sign, sign.step():
+        wait_for(lambda: note.read() != earlier)
+
+    assert looks[:4] == [earlier] * 4
+
+
 def test_a_job_that_only_retries_a_store_shows_no_further_signs(tmp_path, monkeypatch):
     monkeypatch.setattr(signs_of_life, "INTERVAL_S", 0.03)
     store, clock = BlobStore(tmp_path), SimpleNamespace(now=0.0)

@@ -127,6 +127,15 @@ def test_no_peer_is_restarted_if_no_other_orderer_has_more(site, orderers):
     assert site.restarts == []
 
 
+@pytest.mark.parametrize("orderers", [[50, 50, 10_000], [None, None, 10_000], [50, 60]])
+def test_a_minority_of_the_orderers_cannot_have_a_peer_restarted(site, orderers):
+    site.orderers = orderers
+
+    site.run(3600)
+
+    assert site.restarts == []
+
+
 def peer_command(folder, consortium):
     """Return the command of a peer that prints its process ID, and ends with the status that `end` is given."""
     version = '[ "$1" = node ] || exec echo " Version: v3.1.5"'

@@ -55,7 +55,7 @@ def _keras_remedy(unknown: list[str], given: Mapping[str, Any]) -> str:
     moved = ", ".join(f"{name}={given[name]!r}" for name in unknown if name in ("epochs", "batch_size"))
     advice = f"Move `{moved}` to `create_task`, because all organisations train alike. " if moved else ""
     if "steps_per_epoch" in unknown:
-        advice += f'Give `create_task` `training={{"steps": {given["steps_per_epoch"]}}}` for the steps of a round. '
+        advice += f"Give `create_task` `steps={given['steps_per_epoch']}` for the steps of a round. "
     if "validation_split" in unknown:
         advice += "`holdout` takes the place of `validation_split`. "
     return f"{advice}Keras's `fit` gets only {', '.join(FIT_OPTIONS)}. For others, see `fabric-fl docs own-code`."

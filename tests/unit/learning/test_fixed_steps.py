@@ -88,7 +88,7 @@ def test_scaffold_with_fixed_steps_follows_the_paper_although_the_sizes_differ(n
 
 def test_a_continued_task_keeps_the_steps_unless_it_names_steps_or_epochs(network):
     me = network["North"]
-    first = me.create_task("first", fl.weights_of(WEIGHTS), training={"steps": 9}, config={"a": 1})
+    first = me.create_task("first", fl.weights_of(WEIGHTS), steps=9, config={"a": 1})
     changes = ({}, {"config": {"b": 2}}, {"config": False}, {"training": {"steps": 3}}, {"training": {"epochs": 2}})
 
     later = [me.create_task(f"t{n}", {"from": "first"}, **change).config for n, change in enumerate(changes)]
@@ -114,7 +114,8 @@ def test_a_task_with_other_steps_is_not_taken_for_the_existing_one(network):
         ({"training": {"steps": 2.5}}, "steps"),
         ({"training": {"steps": 2, "epochs": 2}}, "either `steps` or `epochs`"),
         ({"training": {"steps": 2}, "privacy": {"epsilon": 3}, "purpose": "care"}, "cannot have `steps`"),
-        ({"steps": 2}, "steps belongs in training"),
+        ({"steps": 2, "epochs": 2}, "either `steps` or `epochs`"),
+        ({"steps": 2, "training": {"steps": 3}}, "different values for steps"),
     ],
 )
 def test_steps_that_cannot_be_taken_are_rejected(network, fields, said):

@@ -3,6 +3,7 @@
 import copy
 import os
 import runpy
+import weakref
 from types import SimpleNamespace
 
 import numpy as np
@@ -19,6 +20,7 @@ from fabric_fl.aggregation import Tensors
 from fabric_fl.learning import DataError, ModelError, TorchTrainer, TrainerError
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.local_training import train_local_model
+from fabric_fl.learning.own_code.copies import copy_of
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.torch.library import PyTorch
@@ -378,3 +380,103 @@ def test_a_list_of_modules_sends_a_shared_layer_once_and_keeps_a_local_one(tmp_p
     assert task.names == ["0.0.weight", "0.1.weight"]
     assert first[0] is second[0] is not shared
     assert second[1].weight == models[1][1].weight
+
+
+class Calling(nn.Module):
+    """A linear layer whose outputs go through a function, which the module's copies share."""
+
+    def __init__(self):
+        super().__init__()
+        self.layer = nn.Linear(4, 4)
+        self.after = abs
+
+    def forward(self, x):
+        return self.after(self.layer(x))
+
+
+def through_a_class(net):
+    class Shared:
+        layer = net.layer
+
+    return lambda x: x + Shared.layer.bias
+
+
+def through_a_global(net):
+    return eval("lambda x: [x + net.layer.bias for _ in 'a'][0]", {"net": net, "__name__": "script"})
+
+
+REACHING = {
+    "default": lambda net: lambda x, layer=net.layer: layer(x),
+    "bound method": lambda net: (lambda call: lambda x: call(x) + 0)(net.layer.forward),
+    "view": lambda net: (lambda view: lambda x: x @ view)(net.layer.weight.detach().T),
+    "weak reference": lambda net: (lambda weak: lambda x: weak()(x))(weakref.ref(net.layer)),
+    "attribute": lambda net: (lambda held: lambda x: x + held.layer.bias)(SimpleNamespace(layer=net.layer)),
+    "class": through_a_class,
+    "global": through_a_global,
+}
+
+
+@pytest.mark.parametrize("way", REACHING)
+def test_a_function_that_reaches_the_original_in_any_way_has_no_copy(way):
+    net = Calling()
+    net.after = REACHING[way](net)
+
+    with pytest.raises(ModelError, match="does not give the original's outputs"):
+        copy_of(net, (X, Y))
+
+
+def test_a_function_that_reaches_another_module_of_its_group_has_no_copy():
+    first, second = Calling(), Calling()
+    layer = second.layer
+    first.after = lambda x: x + layer.bias
+
+    with pytest.raises(ModelError, match="does not give the original's outputs"):
+        copy_of([first, second], (X, Y))
+
+
+def test_a_trial_takes_eight_records_of_lists_and_leaves_a_loaders_generator():
+    net, sizes, generator = Calling(), [], torch.Generator().manual_seed(0)
+    net.register_forward_hook(lambda _net, inputs, _outputs: sizes.append((len(inputs[0]), net)))
+    before = generator.get_state()
+
+    copy_of(net, (X.tolist(), Y.tolist()))
+    copy_of(net, DataLoader(TensorDataset(X, Y), 5, shuffle=True, generator=generator))
+
+    assert [size for size, _ in sizes] == [8, 8, 8, 5, 5, 5]
+    assert torch.equal(generator.get_state(), before)
+
+
+def test_a_lambda_that_calls_the_original_is_still_found_after_a_second_task():
+    def add_one(net, _job):
+        net.layer.bias.data += 1
+
+    net = Calling()
+    net.after = lambda x: x + net.layer.bias
+    expected = net(X).detach() + 2
+    with temporary_network(["North"]) as members:
+        me, results = members["North"], []
+        for task in ("first", "second"):
+            me.create_task(task, fl.weights_of(net), rounds=1)
+            results.append(me.train(task, (X, Y), model=net, fit=add_one))
+
+        assert torch.allclose(me.module(results[0].committed)(X), expected, atol=1e-3)
+
+
+def test_a_member_keeps_the_module_of_each_task_that_describes_one(tmp_path):
+    def build(activation):
+        return nn.Sequential(nn.Linear(4, 4), activation(), nn.Linear(4, 2))
+
+    with temporary_network(["North", "South"]) as members:
+        me, results = members["South"], []
+        for task, activation in (("first", nn.ReLU), ("second", nn.Tanh)):
+            only = {"trainers": ["South"], "validators": ["South"], "rounds": 1}
+            members["North"].create_task(task, build(activation), input=(4,), loss=nn.CrossEntropyLoss(), **only)
+            results.append(me.train(task, (X, Y), model=build(activation)))
+            if task == "first":
+                expected = results[0].model(X).detach()
+        first = results[0].committed
+
+        assert torch.equal(me.module(first)(X), expected)
+        assert torch.equal(me.result("first").model(X), expected)
+        assert me.predict(first, X.numpy()) == pytest.approx(expected.numpy())
+        assert me.save(first, tmp_path / "a.npz").stat().st_size == results[0].save(tmp_path / "b.npz").stat().st_size

@@ -8,6 +8,7 @@ from drawn_keras import own_step_class, scaled_dense
 from first_keras import FAR, UNSCORED, X, step_counter
 from network_in_memory import network_in_memory
 from own_tasks import OwnTask
+from scipy.sparse import coo_matrix, csr_matrix
 
 import fabric_fl as fl
 from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingTask
@@ -147,6 +148,37 @@ class KerasProgramChecks:
             first, second, third = records_by_round(keras, tmp_path, data)
             assert len(first) == 4 < len({*first, *second, *third})
         assert batches.ended >= 6
+
+    def test_data_from_which_only_keras_can_select_get_one_warning_if_rounds_miss_records(
+        self, keras, tmp_path, caplog
+    ):
+        x, y = ONE_WEIGHT_EACH
+        records_by_round(keras, tmp_path, (csr_matrix(x), y), shuffle=False)
+        assert "BATCH-ORDER" not in caplog.text
+
+        first, second, third = records_by_round(keras, tmp_path, (coo_matrix(x), y))
+        if not hasattr(keras, "ops"):
+            assert len(first) == 4 < len({*first, *second, *third})
+        assert caplog.text.count("BATCH-ORDER") == hasattr(keras, "ops")
+
+        caplog.clear()
+        assert records_by_round(keras, tmp_path, (coo_matrix(x), y), shuffle=False) == [IN_TURN[0]] * 3
+        assert caplog.text.count("some records may never be trained on") == 1
+
+    @pytest.mark.parametrize("form", ["weighted", "lists"])
+    def test_members_with_and_without_callbacks_hold_out_the_same_records(self, keras, me, tmp_path, form):
+        def measured(**options):
+            trainer = trainer_for_task(task, data, 0.25, options, lambda: OwnTask(tmp_path, model).site)
+            training, weights = TrainingTask.from_spec(task), me.model("t", 0).weights
+            trainer.check(training, weights)
+            return trainer.num_examples(training), trainer.evaluate(training, weights)["loss"]
+
+        x = np.random.default_rng(0).normal(size=(80, 2)).astype("f4")
+        data = (x, x[:, :1], np.linspace(0.1, 2, 80)) if form == "weighted" else (x.tolist(), x[:, :1].tolist())
+        model = compiled(keras, keras.layers.Dense(1))
+        task = me.create_task("t", model)
+
+        assert measured(model=model, callbacks=[keras.callbacks.Callback()]) == pytest.approx(measured(), rel=1e-5)
 
     def test_other_settings_of_layers_are_warned_of_but_not_names_or_local_layers(self, keras, tmp_path, caplog):
         def build(edge=1.0, mean=0.5, factor=2.0, classes=1, **unimportant):

@@ -36,7 +36,7 @@ from fabric_fl.learning.torch.distributed import RankedTrainer
 from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_module_dp_sgd
 from fabric_fl.learning.torch.frozen import watch_tensor
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
-from fabric_fl.learning.torch.model import TaskModule, build_module, with_merged_adapters
+from fabric_fl.learning.torch.model import TaskModule, build_module, module_of, with_merged_adapters
 from fabric_fl.learning.torch.modes import in_evaluation
 from fabric_fl.learning.torch.module_spec import OWN, Recipe
 from fabric_fl.learning.torch.runtime import require_torch, torch
@@ -229,6 +229,10 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         module = self._prepared(task, model)
         module.load(model)
         return in_evaluation(with_merged_adapters(copy.deepcopy(module.net).to("cpu")))
+
+    def module_without_data(self) -> Callable[[TrainingTask, ModelBlob], Any]:
+        """Return a function like `module`, which does not keep the data in memory."""
+        return partial(_copy_with_weights, self._own, self._allow)
 
     def close(self) -> None:
         """Drop the cached PyTorch module, to free its memory."""
@@ -487,6 +491,12 @@ def _reporting_out_of_memory() -> Iterator[None]:
             code="FL-TRAIN-MEMORY",
             remedy="Give the trainer a larger `accumulate`, which divides each batch in training and in scoring.",
         ) from error
+
+
+def _copy_with_weights(own: Any, allow: Collection[str], task: TrainingTask, model: ModelBlob) -> Any:
+    """Return a CPU copy of the user's module, or else a new one from the task's factory, with `model`'s weights."""
+    net = build_module(Recipe.from_text(task.architecture), allow) if own is None else copy.deepcopy(own).to("cpu")
+    return module_of(task.architecture, model, net)
 
 
 def _device(given: Any) -> Any:

@@ -53,3 +53,15 @@ def test_tables_and_charts_give_the_factor_of_the_real_error(plant):
     conversions = {plot.metric: plot.conversion for plot in plots(measured, {}, rounding=rounding)}
     assert conversions == {"loss": "", "mae": "1 means 70 cycles"}
     assert sparkline(measured, rounding).metric == "scaled mae"
+
+
+def test_evaluate_gives_the_real_error_beside_the_scaled_one_and_only_numbers(plant):
+    heat, noise = np.random.default_rng(0).normal(size=(2, 200)).round(2)
+    engines = pd.DataFrame({"heat": heat, "life": np.rint(300 - 60 * heat + 30 * noise)})
+    plant.create_task("life", {"kind": "numpy-mlp"}, data="schema.yaml", rounds=1, metrics=["mae"])
+    result = plant.train("life", engines[100:], holdout=engines[:100])
+    error = abs(result.model.predict(engines[:100])["life"] - engines["life"][:100]).mean()
+
+    for metrics in plant.evaluate(result.committed), plant.evaluate(result.committed, engines[:100]):
+        assert metrics.pop("loss") > 0
+        assert metrics == pytest.approx({"mae": error / 70, "target_scale": 70, "mae_in_cycles": error}, rel=0.01)

@@ -13,8 +13,8 @@ from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.cli.support.bestmodel import choose_model_number
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.revocation_warning import warn_revoked
-from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.cli.support.session import open_session, with_profile
+from fabric_fl.workspace.saved_data_options import SavedDataOptions
 
 if TYPE_CHECKING:
     from fabric_fl.data import ReadingOptions

@@ -42,11 +42,13 @@ def list_(task: str, profile: Path, out: Output) -> None:
     """List the rounds of TASK."""
     from fabric_fl.coordinator import progress
     from fabric_fl.reporting.metric_rounding import Rounding
+    from fabric_fl.reporting.target_scale import scale_fields
 
     with open_session(profile, is_tolerant=True) as session:
-        rounds, rounding = progress(session.ledger, task), Rounding.read(session.ledger, session.ledger.task(task))
+        rounds, record = progress(session.ledger, task), session.ledger.task(task)
+        rounding = Rounding.read(session.ledger, record)
     rows = (_round_table_row(round_, rounding) for round_ in rounds)
-    out.table(_COLUMNS, rows, [with_decimals(round_.to_json()) for round_ in rounds])
+    out.table(_COLUMNS, rows, [with_decimals(round_.to_json()) | scale_fields(record) for round_ in rounds])
     if out.is_json:
         return
     for round_ in rounds:
@@ -72,6 +74,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
     """
     from fabric_fl.reporting.metric_rounding import Rounding
     from fabric_fl.reporting.progress import watch_and_release
+    from fabric_fl.reporting.target_scale import scale_fields
 
     managers = [] if tensorboard is None else [_tensorboard_writer(tensorboard)]
     with open_session(profile) as session:
@@ -79,7 +82,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
         status_line = _short_status_line if lines.is_live else _full_status_line
         for progress in watch_and_release(session.ledger, task, managers):
             if out.is_json:
-                out.line("", with_decimals(progress.to_json()))
+                out.line("", with_decimals(progress.to_json()) | scale_fields(record))
             else:
                 lines.show(progress.round, with_names(status_line(progress, Rounding.of(record))))
                 names.update(progress.values)

@@ -26,11 +26,18 @@ class TableChoice:
         file: The table's ID in the workspace; "" if none was added.
         said: The options for parsing the table and mapping its columns.
         hands: The people who gave these options.
+        holdout: The ID of a second table, with the held-out records of a task with noise; "" if none was added.
     """
 
     file: str = ""
     said: ReadingOptions = field(default_factory=ReadingOptions)
     hands: tuple[Actor, ...] = ()
+    holdout: str = ""
+
+    @property
+    def tables(self) -> list[str]:
+        """The IDs of the chosen tables."""
+        return [table for table in (self.file, self.holdout) if table]
 
 
 class ChoiceStore:
@@ -49,7 +56,7 @@ class ChoiceStore:
 
         def parse(fields: Any) -> TableChoice:
             hands = tuple(map(Actor.from_json, fields.get("hands", ())))
-            return TableChoice(fields["file"], reading_of(fields["said"]), hands)
+            return TableChoice(fields["file"], reading_of(fields["said"]), hands, fields.get("holdout", ""))
 
         saved = read_cache(self._choice_file(task), parse, None)
         return saved or TableChoice(said=ReadingOptions(missing=self.missing_words))
@@ -57,7 +64,7 @@ class ChoiceStore:
     def with_tables(self) -> dict[str, TableChoice]:
         """Return, by task ID, the saved choices of table and parsing options that still refer to a table."""
         tasks = (file.stem for file in self._workspace.jobs.glob("*.match"))
-        return {task: choice for task in tasks if (choice := self.of(task)).file}
+        return {task: choice for task in tasks if (choice := self.of(task)).tables}
 
     def save(self, task: str, choice: TableChoice) -> None:
         """Save the table and parsing options that a user chose for a task, replacing an earlier choice."""

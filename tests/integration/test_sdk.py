@@ -1,5 +1,6 @@
 """The calls of a training job, on a local network: tasks, training, results and tokens."""
 
+import json
 import logging
 import os
 import signal
@@ -14,8 +15,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 import waiting
+from click.testing import CliRunner
 
 import fabric_fl as fl
+from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import ReadingOptions
@@ -142,7 +145,27 @@ def test_predict_reads_records_as_in_the_task_that_it_names(network, tmp_path):
 
         assert me.predict(model, {"years": 70}, task="mapped") == me.predict(model, {"age": 70})
         with pytest.raises(fl.FabricFLError, match="years"):
-            me.predict(model, {"years": 70})
+            me.predict(model, {"years": 70}, task="arrays")
+
+
+def test_json_with_scaled_errors_gives_their_scale_and_unit(network, tmp_path):
+    life = "{name: life, kind: number, unit: cycles, low: 0, high: 900, usual: [230, 370]}"
+    heat = "{name: heat, kind: number, low: 0, high: 99, usual: [30, 70]}"
+    (tmp_path / "schema.yaml").write_text(f"columns: [{heat}, {life}]\ntarget: life\n")
+    (tmp_path / "own.csv").write_text("heat,life\n" + "".join(f"{heat},{400 - 2 * heat}\n" for heat in range(99)))
+    only = {"rounds": 1, "trainers": ["North"], "validators": ["North"], "metrics": ["mae"]}
+    network["North"].create_task("life", {"kind": "numpy-mlp"}, data=tmp_path / "schema.yaml", **only)
+
+    def printed(command):
+        words = [*command.split(), "--json", "--profile", str(network["North"].profile)]
+        return json.loads(CliRunner().invoke(main, words, catch_exceptions=False).stdout)
+
+    run = printed(f"participant run life --data {tmp_path / 'own.csv'} --holdout 0.3")
+    (listed,) = printed("round list life")
+
+    assert sorted(run["metrics"]) == ["loss", "mae"]
+    for value in run, listed, *map(printed, ("round watch life", "scores life", "task show life")):
+        assert (value["target_scale"], value["target_unit"]) == (70, "cycles")
 
 
 def test_a_seed_gives_the_same_digests_under_any_name(network):

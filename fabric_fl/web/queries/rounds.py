@@ -14,6 +14,7 @@ from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.reporting.payments import Payment, split_round
 from fabric_fl.reporting.round_scores import RoundScore, scores_of_round
+from fabric_fl.reporting.target_scale import scale_fields
 from fabric_fl.web.queries.records import find_json, find_record, json_under, records_under, require_json
 from fl_chaincode.records import (
     COMMITTED,
@@ -116,6 +117,8 @@ class RoundReport:
         votes: Votes to continue without waiting, or to abort.
         results: Which organisations got which result.
         refusals: Whose updates were refused, and why, in sentences.
+        target_scale: The factor that converts `rmse` and `mae` to the target's unit; None if they are not scaled.
+        target_unit: That unit, or else the target's name.
     """
 
     task: str
@@ -131,6 +134,8 @@ class RoundReport:
     settlement: dict[str, Any] | None
     last: int
     refusals: tuple[str, ...] = ()
+    target_scale: float | None = None
+    target_unit: str | None = None
 
 
 def round_lines(reading: Snapshot, task: str, before: int | None = None, limit: int = PAGE) -> tuple[RoundLine, ...]:
@@ -192,6 +197,7 @@ def round_report(reading: Snapshot, task: str, number: int) -> RoundReport:
         settlement=settlement,
         last=last[0]["number"],
         refusals=tuple(refusal.reason for refusal in refusals(number, _refusal_codes(round_, committed))),
+        **scale_fields(specification),
     )
 
 

@@ -79,7 +79,8 @@ def data_routes(
 
     def used() -> dict[str, str]:
         """Return, by table ID, the task that uses each table."""
-        return {} if jobs is None else {desired.file: desired.task for desired in jobs.desired_jobs() if desired.file}
+        desired_jobs = [] if jobs is None else jobs.desired_jobs()
+        return {table: desired.task for desired in desired_jobs for table in desired.tables}
 
     def drafted() -> dict[str, str]:
         """Return, by table ID, the unsent question that uses each table."""

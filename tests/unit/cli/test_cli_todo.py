@@ -7,8 +7,8 @@ import pytest
 from specifications import specification
 
 from fabric_fl.cli import todo
-from fabric_fl.cli.support.saved_data_args import SavedDataOptions
 from fabric_fl.data import ReadingOptions
+from fabric_fl.workspace.saved_data_options import SavedDataOptions
 
 
 def test_the_next_step_is_said_with_its_reason_and_a_command_that_runs(call, clients, tmp_path):

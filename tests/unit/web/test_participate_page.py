@@ -7,25 +7,30 @@ import json
 import random
 import re
 import urllib.parse
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 from contract.contract_scenario import ORG1, ORG2
-from scenes import consortium
+from scenes import SCHEMA, consortium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.cli.support.saved_data_args import reading_in
+from fabric_fl.data import ReadingOptions
 from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.lock import job_lock
 from fabric_fl.jobs.supervisor import NEEDS_PERSON, WAITING
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
+from fabric_fl.tabular.counts_task import counting_spec
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
 from fabric_fl.workspace.folder import Workspace
+from fabric_fl.workspace.saved_data_options import SavedDataOptions
 from fl_chaincode.records import Decline
 from hlf.devnet.identity import Organization
 
 PAGE = "/tasks/stroke/part"
+NOISY = "/tasks/noisy/part"
 
 
 def patients(status="Status"):
@@ -64,9 +69,9 @@ class Visitor:
         answer = self.pages.post(path, sent, **self.headers)
         return self.read(answer.headers["Location"]) if answer.status == 303 else answer
 
-    def drop(self, content, name="Liste.csv", task="stroke"):
+    def drop(self, content, name="Liste.csv", task="stroke", place="file"):
         kept = self.pages.ask("PUT", f"/files?name={name}", content, X_Form_Token=self.token, **self.headers).json
-        return self.post(f"/tasks/{task}/part/file", file=kept["id"])
+        return self.post(f"/tasks/{task}/part/{place}", file=kept["id"])
 
     def fields(self, **changes):
         """Return what the page's form would send, with some fields changed."""
@@ -261,3 +266,72 @@ def test_required_approval_is_requested_before_the_job_runs(tmp_path):
 
         assert parts.desired_job("stroke") is None
         assert pages.taking.tables.all() == []
+
+
+def table_of(count):
+    rows = (f"{30 + row % 60},{'fm'[row % 2]},{100 + row},no,{'no' if row % 3 else 'yes'}\n" for row in range(count))
+    return ("age,sex,systolic_pressure,diabetes,died\n" + "".join(rows)).encode()
+
+
+@contextmanager
+def asked_with_noise(folder, *, is_counting=False, **options):
+    """Yield a data manager who has added a table for the task `noisy`, whose purpose has privacy budgets."""
+    scene = consortium()
+    spec = scene.read("tasks:Read", "heart")
+    for who in scene.organisations:
+        scene.declare(who, purpose="care")
+        scene.call(who, "privacy:Declare", {"purpose": "care", "epsilon": "3", "delta": "0.00001"})
+    if is_counting:
+        counts = scene.read("tasks:Read", "stroke-data")
+        scene.call(
+            ORG1, "tasks:Create", counting_spec(spec | {"id": "noisy", "purpose": "care"}, counts["model"], SCHEMA)
+        )
+    else:
+        noise = {"batches": 1, "clip": "1", "noise": "8"}
+        scene.create(id="noisy", model=spec["model"], data=spec["data"], purpose="care", privacy=noise, budget=0)
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(scene.ledger, folder, organisation, desk=Workspace(folder), signs=True, **options) as pages:
+        visitor = Visitor(pages)
+        visitor.drop(table_of(80), task="noisy")
+        yield visitor
+
+
+def holdout_of_new_job(visitor):
+    visitor.post(NOISY, **visitor.fields(begin="yes"))
+    words = visitor.pages.taking.jobs.desired_job("noisy").words
+    return words[words.index("--holdout") + 1] if "--holdout" in words else None
+
+
+@pytest.mark.parametrize("is_counting", [False, True])
+def test_a_task_with_noise_holds_out_no_share(tmp_path, is_counting):
+    with asked_with_noise(tmp_path, is_counting=is_counting) as visitor:
+        assert "Drop a second table here" in visitor.read(NOISY)
+        assert holdout_of_new_job(visitor) is None
+        assert "holdout" not in json.loads((tmp_path / "desk/parts/noisy.json").read_text())  # 0.8.0 can read it.
+
+
+def test_a_job_with_noise_that_has_begun_with_a_share_keeps_it(tmp_path):
+    with asked_with_noise(tmp_path) as visitor:
+        SavedDataOptions(tmp_path / "table", 0.2, ReadingOptions()).keep(visitor.pages.taking.settings.private, "noisy")
+
+        assert "second table" not in visitor.read(NOISY)
+        assert holdout_of_new_job(visitor) == "0.2"
+
+
+def test_a_second_table_is_checked_approved_held_out_and_deleted(tmp_path):
+    with asked_with_noise(tmp_path, approval=True) as visitor:
+        taking = visitor.pages.taking
+        text = visitor.drop(b"age,weight\n50,70\n", "wrong.csv", "noisy", "holdout")
+        assert "the held-out records in wrong.csv do not fit" in text
+        assert 'name="begin"' not in visitor.page
+        assert "Drop a second table here" in visitor.post(f"{NOISY}/holdout")
+        assert len(taking.tables.all()) == 1
+
+        assert "test.csv" in visitor.drop(table_of(30), "test.csv", "noisy", "holdout")
+        assert Path(holdout_of_new_job(visitor)).read_bytes() == table_of(30)
+
+        assert taking.approvals.latest_request("noisy").statement.records == 80
+        assert "30 held-out records" in visitor.read("/tasks/noisy/approval")
+        assert all(taking.jobs.is_table_in_use(table.id) for table in taking.tables.all())
+        visitor.post(f"{NOISY}/end", for_good="yes")
+        assert taking.tables.all() == []

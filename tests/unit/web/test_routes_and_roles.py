@@ -132,6 +132,7 @@ ROUTES = {
     "GET /tasks/{task}/part": MANAGER,
     "POST /tasks/{task}/part": MANAGER,
     "POST /tasks/{task}/part/file": MANAGER,
+    "POST /tasks/{task}/part/holdout": MANAGER,
     "POST /tasks/{task}/part/end": MANAGER,
     "POST /tasks/{task}/part/refuse": MANAGER,
 }
@@ -150,6 +151,7 @@ TABLES = {
     "POST /ask/{draft}/plan": (OWN, APART),
     "POST /ask/{draft}/delete": (OWN, NOWHERE),
     "POST /tasks/{task}/part/file": (OWN, APART),
+    "POST /tasks/{task}/part/holdout": (OWN, APART),
     "GET /tasks/{task}/part": (QUESTION, APART),
     "POST /tasks/{task}/part": (QUESTION, APART),
     "POST /tasks/{task}/part/end": (QUESTION, NOWHERE),

@@ -405,12 +405,15 @@ def through_a_global(net):
     return eval("lambda x: [x + net.layer.bias for _ in 'a'][0]", {"net": net, "__name__": "script"})
 
 
+def enclosing(value, use):
+    return lambda x: x + use(value)
+
+
 REACHING = {
     "default": lambda net: lambda x, layer=net.layer: layer(x),
-    "bound method": lambda net: (lambda call: lambda x: call(x) + 0)(net.layer.forward),
-    "view": lambda net: (lambda view: lambda x: x @ view)(net.layer.weight.detach().T),
-    "weak reference": lambda net: (lambda weak: lambda x: weak()(x))(weakref.ref(net.layer)),
-    "attribute": lambda net: (lambda held: lambda x: x + held.layer.bias)(SimpleNamespace(layer=net.layer)),
+    "bound method": lambda net: enclosing(net.layer.forward, lambda call: call(X[0])),
+    "weak reference": lambda net: enclosing(weakref.ref(net.layer), lambda weak: weak().bias),
+    "attribute": lambda net: enclosing(SimpleNamespace(layer=net.layer), lambda held: held.layer.bias),
     "class": through_a_class,
     "global": through_a_global,
 }
@@ -423,15 +426,6 @@ def test_a_function_that_reaches_the_original_in_any_way_has_no_copy(way):
 
     with pytest.raises(ModelError, match="does not give the original's outputs"):
         copy_of(net, (X, Y))
-
-
-def test_a_function_that_reaches_another_module_of_its_group_has_no_copy():
-    first, second = Calling(), Calling()
-    layer = second.layer
-    first.after = lambda x: x + layer.bias
-
-    with pytest.raises(ModelError, match="does not give the original's outputs"):
-        copy_of([first, second], (X, Y))
 
 
 def test_a_trial_takes_eight_records_of_lists_and_leaves_a_loaders_generator():

@@ -149,9 +149,7 @@ class KerasProgramChecks:
             assert len(first) == 4 < len({*first, *second, *third})
         assert batches.ended >= 6
 
-    def test_data_from_which_only_keras_can_select_get_one_warning_if_rounds_miss_records(
-        self, keras, tmp_path, caplog
-    ):
+    def test_data_that_only_keras_can_divide_get_one_warning_if_rounds_miss_records(self, keras, tmp_path, caplog):
         x, y = ONE_WEIGHT_EACH
         records_by_round(keras, tmp_path, (csr_matrix(x), y), shuffle=False)
         assert "BATCH-ORDER" not in caplog.text

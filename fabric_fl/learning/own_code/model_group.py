@@ -102,9 +102,8 @@ class ModelGroup(Weights):
             raise ValueError("the copies of its models would not share their layers")
         return copied
 
-    def is_copied_exactly(self, beside: Sequence[Any] = ()) -> bool:
-        models = [*beside, *(member.model for member in self._members.values())]
-        return all(member.is_copied_exactly(models) for member in self._members.values())
+    def is_copied_exactly(self) -> bool:
+        return all(member.is_copied_exactly() for member in self._members.values())
 
     def trial_outputs(self, batch: Any) -> dict[str, Array]:
         return dict(leaves({key: member.trial_outputs(batch) for key, member in self._members.items()}))

@@ -11,7 +11,6 @@ import gc
 import sys
 import weakref
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from functools import partial
 from types import CodeType, FunctionType, ModuleType
 from typing import Any
@@ -25,33 +24,24 @@ _LIBRARIES = sys.stdlib_module_names | {"numpy", "torch"}
 """Packages whose global variables hold no user's model, but lead to all of a process, as `sys.modules` does."""
 
 
-def is_copied_exactly(net: Any, beside: Sequence[Any] = ()) -> bool:
-    """Return whether `deepcopy` gives a module that is independent of the original, and lacks nothing.
-
-    Args:
-        net: The module.
-        beside: Further models that are copied with it, and that its functions must not reach either.
-    """
+def is_copied_exactly(net: Any) -> bool:
+    """Return whether `deepcopy` gives a module that is independent of the original, and lacks nothing."""
     layers = list(net.modules())
     if any(_is_users(getattr(type(layer), name, None)) for layer in layers for name in _COPY_METHODS):
         return False
     values = (value for layer in layers for _, value in leaves(vars(layer)))
     functions = [value.func if isinstance(value, partial) else value for value in values]
     shared = list(filter(_is_users, functions))
-    return not shared or not _reaches(shared, [net, *beside])
+    return not shared or not _reaches(shared, [*layers, *net.parameters(), *net.buffers()])
 
 
 def _is_users(function: Any) -> bool:
     return isinstance(function, FunctionType) and not str(function.__module__).startswith("torch.")
 
 
-def _reaches(functions: Sequence[FunctionType], models: Sequence[Any]) -> bool:
-    """Return whether the functions' variables lead to one of the models, its layers, or its tensors' memory."""
-    modules = [model for model in models if isinstance(model, torch.nn.Module)]
-    tensors = [tensor for module in modules for tensor in (*module.parameters(), *module.buffers())]
-    layers = [layer for module in modules for layer in module.modules()]
-    own = set(map(id, (*models, *layers, *tensors)))
-    memory = set(map(_address_of, tensors)) - {0}
+def _reaches(functions: Sequence[Any], parts: Sequence[Any]) -> bool:
+    """Return whether the functions' variables lead to one of a module's parts."""
+    own = set(map(id, parts))
     # Each value comes with the attribute names in the code that has led to it.
     pending: list[tuple[Any, frozenset[str]]] = [(function, _IMPLICIT_METHODS) for function in functions]
     seen: dict[object, Any] = {}  # It holds the values, so that no other one gets their ID.
@@ -63,8 +53,7 @@ def _reaches(functions: Sequence[FunctionType], models: Sequence[Any]) -> bool:
         if key in seen:
             continue
         seen[key] = value
-        is_tensor = issubclass(kind, torch.Tensor)
-        if id(value) in own or (is_tensor and _address_of(value) in memory):
+        if id(value) in own:
             return True
         if kind is FunctionType:
             names |= {name for code in _nested_code(value.__code__) for name in code.co_names}
@@ -74,16 +63,9 @@ def _reaches(functions: Sequence[FunctionType], models: Sequence[Any]) -> bool:
         elif issubclass(kind, weakref.ref):
             inner = [weakref.ref.__call__(value)]
         else:
-            inner = [] if is_tensor else gc.get_referents(value)
+            inner = [] if issubclass(kind, torch.Tensor) else gc.get_referents(value)
         pending += ((each, names) for each in inner)
     return False
-
-
-def _address_of(tensor: Any) -> int:
-    """Return where a tensor's values are stored, which its views have in common; 0 if it has no such place."""
-    with suppress(RuntimeError, ValueError):  # It is sparse, or not yet initialised.
-        return int(tensor.untyped_storage().data_ptr())
-    return 0
 
 
 def _variables_of(function: FunctionType) -> Iterator[Any]:

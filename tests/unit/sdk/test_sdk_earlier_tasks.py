@@ -60,7 +60,7 @@ def test_the_first_model_keeps_its_type_without_keeping_its_data(me, arguments):
 def test_predict_reads_a_record_as_the_models_task_does_or_else_as_the_latest(me, tmp_path):
     (tmp_path / "schema.yaml").write_text(SCHEMA)
     models = {}
-    for header in ("years", "alter"):
+    for header in ("years", "jahre"):
         table = pd.DataFrame({header: range(10, 90), "sick": [age > 50 for age in range(10, 90)]})
         me.create_task(header, {"kind": "numpy-mlp"}, data=tmp_path / "schema.yaml", rounds=1)
         models[header] = me.train(header, table, reading=ReadingOptions(columns={header: "age"})).committed
@@ -68,10 +68,10 @@ def test_predict_reads_a_record_as_the_models_task_does_or_else_as_the_latest(me
             expected = me.predict(models["years"], {"years": 70})
 
     with closing(sqlite3.connect(":memory:")) as database:
-        for header in ("years", "alter", "age"):
+        for header in ("years", "jahre", "age"):
             assert me.predict(models["years"], {header: 70}) == expected
             cursor = database.execute(f"SELECT 70 AS {header}")
             assert me.predict(models["years"], cursor)["yes"] == [expected["yes"]]
     assert me.predict(models["years"], {"years": 70}, task="years") == expected
     with pytest.raises(fl.FabricFLError, match="years"):
-        me.predict(models["years"], {"years": 70}, task="alter")
+        me.predict(models["years"], {"years": 70}, task="jahre")

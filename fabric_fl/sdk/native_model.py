@@ -38,9 +38,10 @@ class ModelUse(NamedTuple):
         return cls(able.module, None if able.table is None else able.table.reading)
 
     @classmethod
-    def without_data(cls, trainer: Trainer) -> ModelUse:
-        """Return what a trainer knows, in a form that lets its data be freed."""
-        detach = getattr(trainer, "module_without_data", None) if is_built_in(trainer) else None
+    def without_data(cls, trainer: Trainer, task: Task) -> ModelUse:
+        """Return what a trainer knows about its task, in a form that lets its data be freed."""
+        is_needed = is_built_in(trainer) and _needs_users_model(task.model.kind)
+        detach = getattr(trainer, "module_without_data", None) if is_needed else None
         return cls.of(trainer)._replace(module=None if detach is None else detach())
 
 
@@ -56,7 +57,7 @@ def module_builder(task: Task, use: ModelUse, brought: Any = None) -> Callable[[
         brought: The PyTorch module from which the task was created, if that happened in this process.
     """
     kind, factories = task.model.kind, allowed_factories()
-    of_trainer = use.module if kind == TORCH or not kind_of(kind).trainers else None
+    of_trainer = use.module if _needs_users_model(kind) else None
 
     def build(model: CommittedModel) -> Any:
         with allowing(*factories):
@@ -69,3 +70,7 @@ def module_builder(task: Task, use: ModelUse, brought: Any = None) -> Callable[[
             return SavedModel(task, model.number, model.weights)
 
     return build
+
+
+def _needs_users_model(kind: str) -> bool:
+    return kind == TORCH or not kind_of(kind).trainers

@@ -94,8 +94,6 @@ def _needs(status: TaskStatus, wait: Wait) -> str:
     if status.finished:
         return f"The payments need running jobs at {status.unsettled[0].round.q} of the validators."
     if wait.what == "commit":
-        return (
-            "Any validator with the attested updates can commit, but a restarted job needs version 0.9.0 or later."
-        )
+        return "Any validator with the attested updates can commit, but a restarted job needs version 0.9.0 or later."
     trainers = f"{task.min_updates} of the trainers" if task.masking is None else "all members of a masked group"
     return f"A round needs running jobs and readable stores at {quorum} of the validators, and at {trainers}."

@@ -258,7 +258,7 @@ def disk_error(root: Path, error: OSError) -> BlobStoreError:
         return StoreFullError(f"the blob store {root} is full ({error.strerror})")
     if isinstance(error, FileNotFoundError):
         return BlobStoreError(
-            f"{error.filename} has vanished while the blob store {root} was in use",
+            f"the blob store {root} cannot be written: {error.filename} has vanished",
             remedy="Let no other program delete files there, and run the command again: it continues where it stopped.",
         )
     return BlobStoreError(f"the blob store {root} cannot be written: {error.strerror}")

@@ -103,19 +103,20 @@ def _check_canonical_value(value: Any, depth: int) -> None:
         for key, item in value.items():
             if not isinstance(key, str):
                 raise _invalid_json_error("a key that is not text")
-            _reject_lone_surrogates(key)
-            _check_canonical_value(item, depth + 1)
+            if not key.isascii():
+                _reject_lone_surrogates(key)
+            if not (type(item) is str and item.isascii()):  # Most values are such texts, and need no further call.
+                _check_canonical_value(item, depth + 1)
     elif isinstance(value, list | tuple):
         for item in value:
-            _check_canonical_value(item, depth + 1)
+            if not (type(item) is str and item.isascii()):
+                _check_canonical_value(item, depth + 1)
     elif value is not None:
         raise _invalid_json_error(f"a value of type {type(value).__name__}")
 
 
 def _reject_lone_surrogates(text: str) -> None:
     """Raise `FLError` if a text contains a surrogate code point, which UTF-8 cannot encode."""
-    if text.isascii():  # The usual case, which Python answers without scanning the text.
-        return
     try:
         text.encode()
     except UnicodeEncodeError:

@@ -17,6 +17,7 @@ from fabric_fl.jobs.wait_notices import Announcer, with_names
 from fabric_fl.ledger.display_names import all_of, called
 from fabric_fl.ledger.refusals import refusals
 from fabric_fl.ledger.status import TaskStatus
+from fabric_fl.ledger.waiting import pays_for_checking
 from fabric_fl.notices import Notice
 from fabric_fl.tasks.taskfields import has_deadline
 from fabric_fl.tasks.taskgroup import name_of
@@ -199,14 +200,11 @@ class MissedRounds:
         round_ = context.ledger.round(context.task.id, number)
         if round_.status != COMMITTED:
             return ""
-        model, is_checking_paid = (
-            context.models.record(round_.j),
-            context.task.budget and context.task.scoring.checking_percent,
-        )
+        model = context.models.record(round_.j)
         lost = f"{name_of(context.task)}: an outage has cost you round {number}. Model {model.j} lacks your"
         if me in round_.selected and me not in (*model.included, *model.refused):
             lost += " update"
-        elif is_checking_paid and me in round_.validators and me not in model.attested_by:
+        elif pays_for_checking(context.task) and me in round_.validators and me not in model.attested_by:
             return f"{lost} check, so you are not paid for checking in that round."
         else:
             return ""

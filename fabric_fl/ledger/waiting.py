@@ -22,6 +22,7 @@ from fl_chaincode.records import (
     Motion,
     Participant,
     Round,
+    Task,
     Vote,
 )
 from fl_chaincode.training.mask_groups import complete_group_members
@@ -163,6 +164,11 @@ def unrevealed(unsettled: Unsettled) -> list[str]:
     ]
 
 
+def pays_for_checking(task: Task) -> bool:
+    """Return whether a task's validators earn tokens."""
+    return bool(task.budget and task.scoring.checking_percent)
+
+
 def commit_wait(status: TaskStatus) -> Wait | None:
     """Return the wait for the validators whose result has a quorum to commit it; None if no result has one."""
     attesters = sorted(attestation.organisation for attestation in agreeing(status.round, status.attestations))
@@ -190,7 +196,7 @@ def _round_waits(status: TaskStatus) -> tuple[Wait, ...]:
         return _wait_for_missing("update", round_.selected, status.submitted)
     attested = {attestation.organisation for attestation in current_attestations(round_, status.attestations)}
     # The commit waits for validators that are still at work, if they are paid for checking.
-    awaits_checkers = status.task.budget and status.task.scoring.checking_percent and attested < set(round_.validators)
+    awaits_checkers = pays_for_checking(status.task) and attested < set(round_.validators)
     if (commit := commit_wait(status)) and not awaits_checkers:
         return (commit,)
     # Once a validator has attested, the round no longer waits for updates.

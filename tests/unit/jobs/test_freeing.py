@@ -346,7 +346,8 @@ def is_killed_at(step, action):
         finally:
             os._exit(1)
     status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    assert status in (0, -signal.SIGKILL)
+    # If an earlier test has used gRPC, it starts its threads again in the child, where they can crash: another kill.
+    assert status in (0, -signal.SIGKILL, -signal.SIGSEGV, -signal.SIGABRT)
     return bool(status)
 
 

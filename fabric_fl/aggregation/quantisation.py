@@ -100,22 +100,28 @@ def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, fi
     return q
 
 
-def advice_for(largest: float, smallest: float | None = None) -> str:
-    """Return a remedy that names the `quantisation` for updates with this largest and smallest change that matter."""
-    if not (setting := quantisation_for(largest, smallest)):
+def advice_for(largest: float, smallest: float | None = None, statistics: float = 0.0) -> str:
+    """Return a remedy that names the result of `quantisation_for`."""
+    if not (setting := quantisation_for(largest, smallest, statistics)):
         return "No `quantisation` of a task fits that, so scale the features and the target to about 1."
     return f"Scale the features and the target to about 1, or ask the creator for a new task with `{setting}`."
 
 
-def quantisation_for(largest: float, smallest: float | None = None) -> str:
+def quantisation_for(largest: float, smallest: float | None = None, statistics: float = 0.0) -> str:
     """Return the argument `quantisation=…` for updates with this largest and smallest change; "" if none fits.
 
-    It has room for 16 times the largest change, and its step is at most 1/16 of the smallest.
+    It has room for 16 times the largest change, and its step is at most 1/16 of the smallest. Running statistics get
+    their own scale if their largest change, `statistics`, needs that.
     """
-    f = min(52, math.floor(math.log2(USUAL_BOUND / 16) - math.log2(largest)))
-    if f < 0 or (smallest is not None and smallest * 2.0**f < 16):
+    f, own = _fraction_bits(largest), _fraction_bits(max(largest, statistics))
+    if own < 0 or (smallest is not None and smallest * 2.0**f < 16):
         return ""
-    return f'quantisation={{"f": {f}, "bound": {USUAL_BOUND}}}'
+    scale = f', "statistics": {own}' if own < f else ""
+    return f'quantisation={{"f": {f}, "bound": {USUAL_BOUND}{scale}}}'
+
+
+def _fraction_bits(largest: float) -> int:
+    return min(52, math.floor(math.log2(USUAL_BOUND / 16) - math.log2(largest)))
 
 
 def flat_slices(tensors: Tensors) -> Iterator[tuple[int, Array]]:

@@ -109,11 +109,16 @@ class RealRounds:
         """Note that the strategy does not get a round's trained arrays."""
         self._has_state = not self._has_step
 
+    @property
+    def _largest_step(self) -> float:
+        quantisation = self._task.quantisation
+        return 2.0 ** -min((f for _, f in quantisation.statistics or ()), default=quantisation.f)
+
     def _distance(self, model: ArrayRecord, before: ArrayRecord, committed: ArrayRecord) -> float:
         """Return the largest difference of a weight from the committed one; 0 if rounding explains all of them."""
         if model == committed:
             return 0.0
-        allowed = min(_TOLERANCE, _SHARE * _largest_change(before, committed)) + 2.0**-self._task.quantisation.f
+        allowed = min(_TOLERANCE, _SHARE * _largest_change(before, committed)) + self._largest_step
         largest = 0.0
         for name, ours in _real_arrays(committed):
             theirs = model[name].numpy() if name in model else None

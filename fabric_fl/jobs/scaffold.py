@@ -101,7 +101,9 @@ class Scaffold:
             unit: The factor that converts the integers in `sent` back to changes of model weights.
         """
         assert self._started is not None
-        update = result.delta.arrays() if self._is_first_rule else [np.multiply(q, unit) for q in sent.arrays()]
+        factors = self._context.scales(sent.layout).factors
+        as_summed = (np.multiply(q, unit * factors.get(place, 1)) for place, q in enumerate(sent.arrays()))
+        update = result.delta.arrays() if self._is_first_rule else list(as_summed)
         length = self._steps_times_learning_rate(j, result.num_examples)
         self._save(_State(j, self._started.correction, update, length, self._started.weight))
 

@@ -16,7 +16,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.delta import align_to_weights
 from fabric_fl.learning.errors import DataError, LearningError, TrainerError
 from fabric_fl.learning.interruption import raise_if_interrupted
-from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, is_built_in
+from fabric_fl.learning.trainer import PausedRound, Trainer, TrainingTask, TrainResult, is_built_in
 from fabric_fl.notices import WarningError, warn
 
 logger = logging.getLogger(__name__)
@@ -62,7 +62,7 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
     Raises:
         TrainerError: The first update is all zeros.
     """
-    if any(array.any() for array in result.delta.arrays()):
+    if isinstance(result, PausedRound) or any(array.any() for array in result.delta.arrays()):
         return
     message = f"{_method_label(trainer, 'train')} has changed no weight in round {task.round}"
     if task.round > 1:

@@ -61,6 +61,10 @@ def task_fallbacks(spec: Mapping[str, Any], newest: Mapping[str, Any]) -> Iterat
     Each specification omits one further feature that older chaincodes lack, and the warning says what the user loses.
     `spec` is the user's original specification, before the newest variants of its algorithms were selected.
     """
+    quantisation = newest.get("quantisation")
+    if isinstance(quantisation, Mapping) and "statistics" in quantisation:
+        newest = {**newest, "quantisation": {name: quantisation[name] for name in quantisation if name != "statistics"}}
+        yield newest, "has no scale for this model's large running statistics, so their changes may not fit"
     if newest.get("guard") is not None:
         newest = {name: value for name, value in newest.items() if name != "guard"}
         yield newest, "has no guard, so one member's overlong update can ruin the model"

@@ -67,14 +67,13 @@ def test_an_unfrozen_layer_stops_the_job_and_what_the_error_says_to_write_sends_
 @pytest.mark.parametrize(
     "fit",
     [
-        lambda net, job: step(net.train(), job),
         lambda net, job: step(net.double(), job),
         lambda net, job: (step(net.bfloat16(), job), net.float()),
         lambda net, job: (net.half().float(), step(net, job)),
         lambda net, job: (net.load_state_dict(copy.deepcopy(net.state_dict()), assign=True), step(net, job)),
         lambda net, job: (step(other := copy.deepcopy(net).bfloat16(), job), other.float())[1],
     ],
-    ids=["training mode", "double", "bfloat16 and back", "half and back", "new tensors", "a cast copy"],
+    ids=["double", "bfloat16 and back", "half and back", "new tensors", "a cast copy"],
 )
 def test_harmless_changes_of_a_frozen_base_are_undone(tmp_path, caplog, fit):
     own, described = pretrained(), pretrained()

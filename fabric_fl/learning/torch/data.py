@@ -74,6 +74,11 @@ class TorchData:
         return len(self._dataset if self._examples is None else self._examples)
 
     @property
+    def dataset(self) -> Any:
+        """The data set that is read; None for arrays."""
+        return self._dataset if self._examples is None else None
+
+    @property
     def weights(self) -> Array | None:
         """How much each example counts in training; None if all count the same."""
         return None if self._examples is None else self._examples.weights

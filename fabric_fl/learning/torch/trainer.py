@@ -18,11 +18,13 @@ from fabric_fl.data import ReadingOptions
 from fabric_fl.learning.base_trainer import BaseTrainer
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.datasets.examples import class_weights, require_max_examples, require_weighted_classes
+from fabric_fl.learning.datasets.holdout_reads import HoldoutReads
 from fabric_fl.learning.errors import DataError, ModelError, OptionError, TrainerError, TrainingError
 from fabric_fl.learning.interruption import unless_interrupted
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.optimizers import settings_of
 from fabric_fl.learning.own_code.accounting import names_of
+from fabric_fl.learning.own_code.frozen_statistics import FrozenStatisticsCheck
 from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_ignored_steps, warn_of_unread_share
 from fabric_fl.learning.own_code.roles import Part, Role
@@ -40,7 +42,7 @@ from fabric_fl.learning.torch.model import TaskModule, build_module, module_of, 
 from fabric_fl.learning.torch.modes import in_evaluation
 from fabric_fl.learning.torch.module_spec import OWN, Recipe
 from fabric_fl.learning.torch.runtime import require_torch, torch
-from fabric_fl.learning.trainer import TrainingTask, TrainResult, require_kind
+from fabric_fl.learning.trainer import PausedRound, TrainingTask, TrainResult, require_kind
 from fabric_fl.notices import warn
 
 _log = logging.getLogger(__name__)
@@ -121,6 +123,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         self._own = model() if is_builder else model
         self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
         self._constant_seed, self._idle_fit, self._start = ConstantSeedCheck(), IdleFitCheck(), StartCheck()
+        self._frozen_statistics, self._reads = FrozenStatisticsCheck(), HoldoutReads(is_share=self._is_share)
         self._device = _device(device)
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
@@ -188,13 +191,24 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         if not all(np.isfinite(array).all() for array in arrays):
             raise _not_finite_error(self._data, "training diverged: the weights are not finite any more")
         delta = [initial - array for initial, array in zip(model.tensors.arrays(), arrays, strict=True)]
-        self._idle_fit.require_work("`fit`", task.round, has_changed=any(array.any() for array in delta))
-        return TrainResult(Tensors(dict(zip(model.tensors.names, delta, strict=True))), len(self._data))
+        update = Tensors(dict(zip(model.tensors.names, delta, strict=True)))
+        has_changed = any(array.any() for array in delta)
+        if self._fit is not None and not has_changed and self._idle_fit.explain("`fit`", task.round):
+            return PausedRound(update, len(self._data))
+        self._idle_fit.require_work("`fit`", task.round, has_changed=has_changed)
+        return TrainResult(update, len(self._data))
 
     def evaluate(self, task: TrainingTask, model: ModelBlob) -> dict[str, float]:
         """Return the held-out loss, a classifier's accuracy and the task's metrics; only the loss if it is custom."""
-        loss, answers, labels = self._holdout_loss_and_predictions(task, model)
+        self._read(task)
+        name = "your organisation" if self.site is None else self.site.name
+        with self._reads.around_evaluation(self._held_out().dataset, None, name):
+            loss, answers, labels = self._holdout_loss_and_predictions(task, model)
         return {"loss": loss, **({} if task.loss == OWN else measure(task.loss, answers, labels, task.metrics))}
+
+    def has_changing_holdout(self) -> bool:
+        """Return whether evaluations have read different held-out examples."""
+        return self._reads.is_unrepeatable
 
     def holdout_answers(self, task: TrainingTask, model: ModelBlob) -> tuple[Array, Array]:
         """Return a model's prediction for each held-out example, and the labels.
@@ -323,14 +337,16 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         data = self._data.in_form_of(self._given)
         job, read = track_reads(Job.of(task, seed, self._device, len(self._data), penalty=penalty, data=data, **own))
         calling = nullcontext() if site is None else site.calling("fit")
+        moved: list[str] = []
         with (
-            _keeping_unsent_weights(module),
+            _keeping_unsent_weights(module, moved.append),
             self._idle_fit.counting_steps(self._start.note_step),
             self._start.around_fit(committed, task.round, str(self.own_code_of), metrics),
             self._constant_seed.around_fit(seed),
             calling,
         ):
             self._fit(module.called, job, penalty)
+        self._frozen_statistics.note(moved, task.round, str(self.own_code_of), metrics)
         penalty.require_used()
         # A loop that breaks FedProx or SCAFFOLD causes only a warning, so that existing programs keep running.
         if not self._has_warned and (misuse := penalty.misuse(len(self._data))):
@@ -456,7 +472,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
 
 
 @contextmanager
-def _keeping_unsent_weights(module: TaskModule) -> Iterator[None]:
+def _keeping_unsent_weights(module: TaskModule, on_moved: Callable[[str], None]) -> Iterator[None]:
     """Raise TrainerError if the block changes a floating-point tensor that updates omit. Counters are only reset."""
 
     def unsent() -> dict[str, Part]:
@@ -467,7 +483,7 @@ def _keeping_unsent_weights(module: TaskModule) -> Iterator[None]:
             if torch.is_tensor(tensor) and tensor.is_floating_point() and id(tensor) not in sent
         }
 
-    watches = {name: watch_tensor(module.net, part) for name, part in unsent().items()}
+    watches = {name: watch_tensor(module.net, part, on_moved) for name, part in unsent().items()}
     try:
         yield
     finally:

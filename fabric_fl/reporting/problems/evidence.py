@@ -29,6 +29,7 @@ class Evidence:
         task: The task.
         models: Its committed models in order, without the initial one.
         examples: The number of examples that each trainer claimed for the newest model, by MSP ID.
+        refused_examples: The same for the trainers whose updates that model lacks.
         losses: The median of the validators' losses for each model that was measured, by the model's number.
         recent: The newest settled rounds, in order. Their number is limited, so that a long task costs no more.
         openings: The scores and metrics that validators revealed in these rounds.
@@ -42,6 +43,7 @@ class Evidence:
         self.task = task
         self.models: list[Model] = []
         self.examples: Mapping[str, int] = {}
+        self.refused_examples: Mapping[str, int] = {}
         self.losses: dict[int, float] = {}
         self.recent: Sequence[Settlement] = ()
         self.openings: Sequence[Opening] = ()
@@ -107,10 +109,13 @@ class Evidence:
     def _add(self, models: Sequence[Model], settled: Sequence[Settlement], openings: Iterable[Opening] | None) -> None:
         """Add new models and settlements, with the records that belong to them. An error changes nothing."""
         if self._is_training:
-            examples = self._claimed_examples(models[-1]) if models else self.examples
+            claimed = self._claimed_examples(models[-1]) if models else {}
             if settled:
                 self._add_settlements(settled, openings)
-            self.examples = examples
+            if models:
+                refused = () if self.task.masking else models[-1].refused
+                self.examples = {member: count for member, count in claimed.items() if member not in refused}
+                self.refused_examples = {member: count for member, count in claimed.items() if member in refused}
             self._unsettled = self._unsettled.union(each.round for each in models) - {each.round for each in settled}
         self.models += models
 
@@ -134,7 +139,8 @@ class Evidence:
         name = self.task.id
         if self.task.masking is None:
             reveals = self._ledger.records(Reveal, {"task": name, "round": model.round})
-            return {each.participant: each.num_examples for each in reveals if each.participant in model.included}
+            senders = {*model.included, *model.refused}
+            return {each.participant: each.num_examples for each in reveals if each.participant in senders}
         if self.examples:  # Under masks, each trainer states its number once, when it joins.
             return self.examples
         return {each.participant: each.num_examples for each in self._ledger.records(Masking, {"task": name})}

@@ -1,16 +1,20 @@
-"""The problem of a task that only the organisation concerned can see, because its own code causes it."""
+"""The problems of a task that only the organisation concerned can see, because its own code causes them."""
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
+from fabric_fl.learning.own_code import frozen_statistics, start_check
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
-from fabric_fl.learning.own_code.start_check import ADVICE, finding
 from fabric_fl.reporting.problems.problem import TaskProblem
 
 
-def replaced_weights(organisation: str, log: LocalMetrics) -> TaskProblem:
-    """Return the problem of an organisation whose log has rounds that have not started from the committed weights."""
-    rounds = log.replaced_rounds()
-    is_current = rounds[-1] >= log.last_update()
-    return TaskProblem(
-        "replaced-weights", (organisation,), finding(organisation, rounds), ADVICE, is_current=is_current
-    )
+def problems_of_fit(organisation: str, log: LocalMetrics) -> Iterator[TaskProblem]:
+    """Yield the problems that an organisation's log shows. They are current if its last update had them."""
+    if rounds := log.replaced_rounds():
+        finding, is_current = start_check.finding(organisation, rounds), rounds[-1] >= log.last_update()
+        yield TaskProblem("replaced-weights", (organisation,), finding, start_check.ADVICE, is_current=is_current)
+    if moved := log.frozen_statistics():
+        number, array = moved
+        finding, advice = frozen_statistics.finding(organisation, array), frozen_statistics.advice(array)
+        yield TaskProblem("frozen-statistics", (organisation,), finding, advice, is_current=number >= log.last_update())

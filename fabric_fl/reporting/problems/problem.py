@@ -21,7 +21,7 @@ LedgerKind = Literal[
     "median-of-two",
     "scores-missing",
 ]
-Kind = LedgerKind | Literal["replaced-weights", "shortened", "lost-state", "undelivered"]
+Kind = LedgerKind | Literal["replaced-weights", "frozen-statistics", "shortened", "lost-state", "undelivered"]
 KINDS: tuple[LedgerKind, ...] = get_args(LedgerKind)
 """The kinds that the ledger shows."""
 
@@ -33,7 +33,7 @@ class TaskProblem:
     Attributes:
         kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`,
             `worse-than-best`, `median-of-two` or `scores-missing`. An organisation's own `Result` may also have
-            `replaced-weights`, `shortened`, `lost-state` or `undelivered`.
+            `replaced-weights`, `frozen-statistics`, `shortened`, `lost-state` or `undelivered`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

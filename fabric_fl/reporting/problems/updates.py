@@ -8,7 +8,12 @@ from collections.abc import Iterator, Sequence
 from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.refusals import cause, refusals
 from fabric_fl.reporting.problems.evidence import Evidence
-from fabric_fl.reporting.problems.overlong import advice_after_exclusion, cause_of_exclusion, with_newer_guard
+from fabric_fl.reporting.problems.overlong import (
+    advice_after_exclusion,
+    cause_of_exclusion,
+    numbers_of_examples,
+    with_newer_guard,
+)
 from fabric_fl.reporting.problems.problem import TaskProblem
 from fabric_fl.reporting.problems.wording import rounds_of
 from fl_chaincode.records import Model
@@ -42,5 +47,6 @@ def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: S
         return TaskProblem("left-out", members, finding, occasion=occasion, is_current=False)
     advice = all_of(members) + " can correct this, and then start the job again."
     if code == TOO_LONG:
+        finding += numbers_of_examples(evidence, members[0])
         advice = advice_after_exclusion(evidence.task, members[0])
     return TaskProblem("left-out", members, finding, advice, occasion=occasion)

@@ -33,7 +33,7 @@ class StoreOutage:
         self._missing = PhaseTimer(patience_s)
         self._away = PhaseTimer(max(patience_s, _MAX_OUTAGE_S))
         self._notify = notify
-        self._reported = ""
+        self._reported: object = ""
 
     def raise_unless_transient(self, error: BlobStoreError) -> None:
         """Raise a blob store's `error` if the outage has exceeded its time limit; otherwise return, for a retry.
@@ -43,8 +43,9 @@ class StoreOutage:
         answers = isinstance(error, BlobUnavailableError) and not error.away
         if (self._missing if answers else self._away).has_timed_out():
             raise error
-        if error.message != self._reported:
-            self._reported = error.message
+        reason = error.reasons if isinstance(error, BlobUnavailableError) else error.message  # Details come and go.
+        if reason != self._reported:
+            self._reported = reason
             self._notify(Notice("FL-WARN-STORE", f"waits for a blob store: {error.message}. {error.remedy}"))
 
     def call_with_retry(self, call: Callable[[], _Result], stop: threading.Event | None) -> _Result:

@@ -282,3 +282,10 @@ def test_after_a_minute_each_job_says_whom_the_task_waits_for_and_what_would_hel
 
     for member in "Org1", "Org2":
         assert any(said in notice for notice in history.members[member].notices)
+
+
+def test_a_job_says_once_that_it_waits_for_the_file_of_a_member_that_is_switched_off():
+    history = run(("Org3/1/submitted/1", "switched off", inf, HANGS), rounds=1)
+
+    said = [notice for notice in history.members["Org1"].notices if notice.startswith("t waits for")]
+    assert said.count("t waits for Org3 to publish the update") == 1

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -45,10 +45,11 @@ def _is_intact(path: Path, digest: str) -> bool:
         return file_digest(file) == digest
 
 
-def own_update(context: JobContext, number: int, digest: str, size: int, others: Iterable[str]) -> Path | None:
+def own_update(context: JobContext, number: int, digest: str, size: int, others: Sequence[str]) -> Path | None:
     """Return the path of this organisation's update for a round, from its private journal or from a blob store.
 
-    Return None if the file is missing or damaged. Others may still have read most of a damaged one.
+    Return None if the file is missing or damaged. Others may still have read most of a damaged one. If only
+    a minority's stores cannot be read, they are waited for as long as for any file, and the update then counts as lost.
 
     Args:
         context: The job's context.
@@ -65,7 +66,11 @@ def own_update(context: JobContext, number: int, digest: str, size: int, others:
         if _is_intact(path, digest):  # The own store trusts a file that `hand_over` has moved.
             return path
     except BlobUnavailableError as error:
-        if set(error.reasons.values()) - {BlobMissingError.code, BlobCorruptError.code}:
+        silent = {
+            at for at, code in error.reasons.items() if code not in (BlobMissingError.code, BlobCorruptError.code)
+        }
+        is_minority = silent <= set(others) - {context.msp_id} and 2 * len(silent) < len(others)
+        if silent and not (context.lost_updates.has_timed_out(digest) and is_minority):
             raise
     warn(
         logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is lost or damaged", context.msp_id, number

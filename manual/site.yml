@@ -55,6 +55,7 @@ nav:
       - start/questions.md
   - Train:
       - train/own-code.md
+      - train/fine-tuning.md
       - train/recipes.md
       - train/flower.md
       - train/tff.md

@@ -16,6 +16,7 @@ LONG = (
 )
 RUN_ELSEWHERE = {
     "common-errors": "integration/test_common_errors.py",
+    "fine-tuning": "libraries/resnet_torch_cases.py",
     "flower": "libraries/guides_flower_torch_cases.py",
     "model-files": "integration/test_model_proof.py",
     "models": "libraries/guides_flower_torch_cases.py",

@@ -19,7 +19,7 @@ from demo.leaves import CARELESS, GARDENS, SPECIES
 from demo.report import DemoRun, ledger_facts
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.audit import verify
-from fabric_fl.extras import install_command, tff_platform_problem
+from fabric_fl.extras import install_command, tff_platform_problem, tff_system_problem
 from fabric_fl.learning import ModelDescription, describe_mlp
 from fabric_fl.network import status
 
@@ -81,8 +81,10 @@ def run(home: Path, *, masked: bool, seed: int) -> DemoRun:
 
 
 def _how_to_get_tff() -> str:
+    if problem := tff_system_problem():
+        return problem
     if tff_platform_problem():
-        return "For TensorFlow Federated, install Python 3.11 on Linux x86-64, and run `make clean demo`."
+        return "For TensorFlow Federated, install Python 3.11, and run `make clean demo`."
     return f"For TensorFlow Federated, run `{install_command('tff')}`."
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 def doctor(home: Path, profile: Path | None, out: Output) -> None:
     """Diagnose a network and suggest fixes; exit code 1 if there is a problem, but not for a warning."""
     checks = []
-    for check in _run_network_checks(home, profile):
+    for check in chain(_run_network_checks(home, profile), _platform_note()):
         checks.append(check)
         if not out.is_json:
             _print_check_result(check)
@@ -70,6 +71,15 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
         yield Check("this folder", (), notes=(note,))
         yield from examine_channel(profile or mounted)
     yield from largest_tasks(place.organisation(member.name) for member in load(place).members)
+
+
+def _platform_note() -> Iterator[Check]:
+    """Yield a note if TensorFlow Federated cannot run here. It is no warning, because few tasks need that library."""
+    from fabric_fl.extras import obstacle, tff_platform_problem
+    from fabric_fl.network.doctor import Check
+
+    if note := tff_platform_problem() and obstacle(["tff"]):
+        yield Check("this computer", (), notes=(note,))
 
 
 def _print_check_result(check: Check) -> None:

@@ -83,4 +83,7 @@ class LearningUnavailableError(LearningError):
     """A library that the model needs, such as TensorFlow Federated or PyTorch, is missing or cannot run here."""
 
     code = "FL-LEARN-PLATFORM"
-    remedy = "Use Linux x86-64 with Python 3.11. Elsewhere, train with numpy or your own code, and export to .flmodel."
+    remedy = (
+        "Use Linux x86-64 with Python 3.11 and glibc 2.31 or newer. Elsewhere, train with numpy or your own code, and "
+        "export to .flmodel."
+    )

@@ -103,7 +103,7 @@ def test_in_the_demo_all_gain_the_careless_garden_is_named_and_forgeries_fail(
     assert len(report["grades"]) == len(report["scores"]) == 7
     assert_forgeries_are_named(printed)
     assert len(printed.splitlines()) <= 40
-    assert ("The gardens train in numpy. For TensorFlow Federated, " in printed) == (library == "numpy")
+    assert ("The gardens train in numpy. " in printed) == (library == "numpy")
     shown = re.search(r"^```\n(Seven .*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
     assert without_numbers(shown) in without_numbers(re.sub("The (network runs|gardens train) .*", "", printed))
     assert (tmp_path / "answer.png").stat().st_size > 10_000

@@ -26,14 +26,14 @@ from fabric_fl import network
 from fabric_fl.cli.apps.new import templates
 from fabric_fl.devices import DeviceTrainer
 from fabric_fl.devices.enrolment import add_device
-from fabric_fl.extras import EXTRAS
+from fabric_fl.extras import EXTRAS, tff_platform_problem
 from fabric_fl.learning import TrainingTask, describe_mlp
 from manual.links import linked
 
 ROOT = Path(__file__).parents[2]
 UV = Path(sys.executable).with_name("uv")
 UNREACHABLE = ("Could not resolve host", "Temporary failure in name resolution", "NewConnectionError", "dns error")
-HAS_TFF_PLATFORM = sys.platform == "linux" and os.uname().machine == "x86_64" and sys.version_info[:2] == (3, 11)
+HAS_TFF_PLATFORM = not tff_platform_problem()
 
 pytestmark = pytest.mark.timeout(900)
 

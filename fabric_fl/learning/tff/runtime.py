@@ -187,7 +187,7 @@ def _tff_not_installed_error(why: str) -> LearningUnavailableError:
 
 
 def require_platform() -> None:
-    """Raise an error unless this is Linux x86-64 with Python 3.11, the only platform of TensorFlow Federated.
+    """Raise an error unless TensorFlow Federated can run on this platform.
 
     Raises:
         LearningUnavailableError: This is another platform.

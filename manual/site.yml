@@ -122,6 +122,7 @@ nav:
       - reference/scoring.md
       - reference/problems.md
       - reference/timeouts.md
+      - reference/formulas.md
       - reference/transfers.md
       - reference/privacy-details.md
       - reference/profile.md

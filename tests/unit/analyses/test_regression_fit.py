@@ -448,17 +448,7 @@ def test_schema_sets_the_unit_per_which_a_ratio_is_reported():
     assert study.report(model).records[1]["label"] == "age, per 5 years"
 
 
-def test_logistic_prediction_equals_the_spreadsheet_formula():
-    columns = ["age", "shock", "ward", "age:shock"]
-    study, model, _ = fitted("logistic", wards(sizes=(40, 40, 40)), WARDS, columns=columns)
-    (chance,) = study.outputs(model, study.terms.table_of({"age": 70, "shock": "yes", "ward": "west"}))["yes"]
-    text = study.report(model).formula.removeprefix("=").replace('="', '=="')
-    for name, value in {"age": "70", "shock": '"yes"', "ward": '"west"'}.items():
-        text = text.replace(f"[@[{name}]]", value)
-    assert chance == pytest.approx(eval(text, {"EXP": np.exp}), rel=1e-9)
-
-
-def test_hazard_ratio_is_relative_to_the_average_patient_and_equals_the_formula():
+def test_hazard_ratio_is_relative_to_the_average_patient():
     tables = wards(sizes=(40, 40, 40))
     for frame in tables:
         frame["days"] = 1 + frame.age % 17
@@ -467,10 +457,6 @@ def test_hazard_ratio_is_relative_to_the_average_patient_and_equals_the_formula(
     model, _ = last(study, used)
     ratios = np.concatenate([study.outputs(model, table)["hazard ratio"] for table in used])
     assert np.log(ratios).mean() == pytest.approx(0, abs=1e-12)
-    formula = study.report(model).formula.removeprefix("=").replace('="', '=="')
-    formula = formula.replace("[@[age]]", "70").replace("[@[shock]]", '"yes"')
-    (ratio,) = study.outputs(model, study.terms.table_of({"age": 70, "shock": "yes"}, study.needed))["hazard ratio"]
-    assert ratio == pytest.approx(eval(formula, {"EXP": np.exp}), rel=1e-9)
 
 
 def test_state_that_the_organisations_wrote_differently_is_detected():

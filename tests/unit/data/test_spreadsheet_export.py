@@ -26,7 +26,14 @@ def test_a_csv_file_with_decimal_commas_changes_numbers_only():
 def test_a_formula_with_decimal_commas_keeps_names_and_has_no_list_of_arguments():
     formula = '=EXP(0.5*[@[a.b]]-1.5*([@[x]]="v1.2")+2*IF([@[c\']]]="",-3.5,[@[c\']]]))'
     assert formula_with_decimal_commas(formula) == (
-        '=EXP(0,5*[@[a.b]]-1,5*([@[x]]="v1.2")+2*(([@[c\']]]="")*-3,5+N([@[c\']]])))'
+        '=EXP(0,5*[@[a.b]]-1,5*([@[x]]="v1.2")+2*(-3,5+(1-([@[c\']]]=""))*(N([@[c\']]])-(-3,5))))'
+    )
+
+
+def test_decimal_commas_leave_the_names_of_a_linked_analysis():
+    lines = 'St. Mary (North): =0.5*(TRIM([@[a]])="1")\nill: the sum of all points, at most'
+    assert formula_with_decimal_commas(lines) == (
+        'St. Mary (North): =0,5*([@[a]]&""="1")\nill: the sum of all points, at most'
     )
 
 

@@ -223,7 +223,7 @@ def test_doctor_accepts_the_members_store_and_finds_an_address_that_serves_anoth
 
 def test_doctor_warns_of_each_unencrypted_store_on_another_machine(served):
     stores = {"Org2MSP": "http://node.org2.example:8080", "Org4MSP": "s3://b/c", "Org5MSP": "http://localhost:8080"}
-    options = {"Org4MSP": {"endpoint_url": "http://minio.example"}}
+    options = {"Org4MSP": {"client_kwargs": {"endpoint_url": "http://minio.example"}, "key": "a", "secret": "b"}}
 
     warnings = check_encryption(served.settings("org1", stores=stores, store_options=options), "https://a.example")
 

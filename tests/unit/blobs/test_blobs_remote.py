@@ -7,6 +7,7 @@ import socket
 import ssl
 import threading
 from contextlib import closing, contextmanager, suppress
+from types import SimpleNamespace
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -187,3 +188,30 @@ def test_credentials_of_a_url_reach_the_server(tmp_path):
     with serving() as server:
         assert BlobStore(url(server, host="reader:p%40ss@127.0.0.1"), cache=tmp_path).read(DIGEST, len(BLOB)) == BLOB
     assert server.authorization == "Basic cmVhZGVyOnBAc3M="  # reader:p@ss
+
+
+@pytest.mark.parametrize(
+    ("error", "seconds", "requests"),
+    [
+        (ConnectionRefusedError, 85, 1),
+        (ConnectionRefusedError, 1, 2),
+        (FileNotFoundError, 85, 2),
+        (ConnectionResetError, 85, 2),
+    ],
+)
+def test_only_an_outage_that_took_long_starts_a_back_off(monkeypatch, error, seconds, requests):
+    asked = []
+
+    def info(_filesystem, path):
+        asked.append(path)
+        raise error
+
+    monkeypatch.setattr("fsspec.implementations.memory.MemoryFileSystem.info", info)
+    monkeypatch.setattr(remote, "scheduler", SimpleNamespace(monotonic=lambda: 1 + seconds * len(asked)))
+    store = BlobStore("memory://blobs")
+
+    for _ in range(2):
+        with suppress(BlobUnreachableError):
+            store.has(DIGEST)
+
+    assert len(asked) == requests

@@ -28,7 +28,7 @@ from fabric_fl.data.schemafile import schema_of
 from fabric_fl.data.subject_ids import counted_noun
 from fabric_fl.data.table import Table
 from fabric_fl.data.words import heading
-from hlf.osutil.strictyaml import load, loads
+from hlf.osutil.strictyaml import load, loads_json
 from hlf.osutil.textfile import read_text
 
 Array = npt.NDArray[np.float32]
@@ -75,18 +75,21 @@ class DataSpec:
         """
         try:
             fields = json.loads(text)
+            canonical(fields).encode()  # JSON can escape half of a character, which no file or page could hold.
             counts, scaling, counted, policy_json, plan_json = (
                 fields.pop(name, None) for name in ("counts", "scaling", "counted", "policy", "plan")
             )
         except (ValueError, AttributeError, RecursionError) as error:
             raise SchemaError("the task's data is not a JSON object") from error
-        plan = None if plan_json is None else plan_of(loads(canonical(plan_json), "the task's plan", SchemaError))
+        plan = None if plan_json is None else plan_of(loads_json(canonical(plan_json), "the task's plan", SchemaError))
         if "parts" in fields:
-            joint, crossing = linked_schema_of(loads(canonical(fields), "the task's data", CrossingFileError))
+            joint, crossing = linked_schema_of(loads_json(canonical(fields), "the task's data", CrossingFileError))
             return cls(joint, crossing=crossing, plan=plan)
-        schema = schema_of(loads(canonical(fields), "the task's data", SchemaError))
+        schema = schema_of(loads_json(canonical(fields), "the task's data", SchemaError))
         policy = (
-            None if policy_json is None else policy_of(loads(canonical(policy_json), "the task's policy", SchemaError))
+            None
+            if policy_json is None
+            else policy_of(loads_json(canonical(policy_json), "the task's policy", SchemaError))
         )
         if policy is not None and policy.schema != schema:
             raise SchemaError("the task's columns are not the actions of its policy")

@@ -279,3 +279,12 @@ def test_the_participants_image_has_every_distribution_and_extras_that_exist():
     assert extras
     assert extras <= set(project["project"]["optional-dependencies"])
     assert set(project["tool"]["uv"]["workspace"]["members"]) <= copied(dockerfile)
+
+
+@needs_helm
+@pytest.mark.parametrize("name", ["no", "null"])
+def test_a_name_that_yaml_knows_stays_text(name):
+    manifests = rendered({"organisation": name, "assignments": "", "parts": ["store", "contract"]})
+
+    volumes = pod_templates(manifests)[f"{name}-participant"]["spec"]["volumes"]
+    assert {each["secret"]["secretName"] for each in volumes if "secret" in each} == {name, f"{name}-store"}

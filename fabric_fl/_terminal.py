@@ -11,6 +11,8 @@ import unicodedata
 from collections.abc import Container, Sequence
 from typing import Any, TextIO
 
+from hlf.osutil.harmless_text import harmless
+
 GAP = 2
 """Blanks between two columns."""
 
@@ -46,7 +48,8 @@ def escape_unprintable_output() -> None:
 
 def json_text(value: Any, stream: TextIO | None = None, **style: Any) -> str:
     """Return JSON for a stream, by default standard output. It is plain ASCII unless that stream is in UTF-8."""
-    return json.dumps(value, ensure_ascii=not _is_utf_8(stream or sys.stdout), **style)
+    text = json.dumps(value, ensure_ascii=not _is_utf_8(stream or sys.stdout), **style)
+    return harmless(text, escape=lambda character: f"\\u{ord(character):04x}")
 
 
 def _is_utf_8(stream: TextIO) -> bool:

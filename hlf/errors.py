@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from hlf.osutil.harmless_text import harmless
+
 
 class FabricError(Exception):
     """Base class of the errors that this project raises deliberately.
@@ -15,12 +17,13 @@ class FabricError(Exception):
     remedy: str = "Read the message; the log of the process says more."
 
     def __init__(self, message: str, *, code: str | None = None, remedy: str | None = None) -> None:
+        message = harmless(message)  # It may quote another organisation's text.
         super().__init__(message)
         self.message = message
         if code is not None:
             self.code = code
         if remedy is not None:
-            self.remedy = remedy
+            self.remedy = harmless(remedy)
         self.add_note(self.remedy)
 
     def __str__(self) -> str:

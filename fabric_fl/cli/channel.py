@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.files import output_argument
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
@@ -77,7 +78,7 @@ def renew_orderer(orderer: str, file: Path, home: Path, out: Output) -> None:
     """Propose the new TLS certificate of ORDERER."""
     _write_proposal(_channel_change(home).renew_orderer(orderer), file, out, _ORDERING_MAJORITY)
     restart = runnable(f"fabric-fl network restart {orderer}")
-    click.echo(
+    terminal.echo(
         f"Once it is submitted, replace tls by tls.new in {home / 'fabric' / orderer}, and run `{restart}`.", err=True
     )
 

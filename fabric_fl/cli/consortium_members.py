@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.following import PAUSE_S, follow_until_done, print_progress, with_no_wait
 from fabric_fl.cli.support.membership_warnings import warn_of_lost_majority, warn_of_tokens
 from fabric_fl.cli.support.output import Output, with_output
@@ -99,7 +100,7 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
         warn_of_tokens(session.ledger, session.msp_id)
         warn_of_lost_majority(session.ledger, WITHDRAW, session.msp_id, ask=False)
         if not yes:
-            click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
+            terminal.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         members.leave()
         done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
     text = done.message + (
@@ -144,16 +145,18 @@ def _confirm_words(question: MembershipProposal, heard: str | None) -> None:
     if question.request is None:
         return
     request, role = question.request, " as a guest, without a vote" if question.is_guest else ""
-    click.echo(f"{request.name} ({request.entry.msp_id}) asks to join{role}. Your programs will connect to:", err=True)
+    terminal.echo(
+        f"{request.name} ({request.entry.msp_id}) asks to join{role}. Your programs will connect to:", err=True
+    )
     for address in question.addresses:
         inside = ", in your own network" if address.inside else ", not found from here" if address.is_unknown else ""
-        click.echo(f"  {address.what}  {address.address}{inside}", err=True)
+        terminal.echo(f"  {address.what}  {address.address}{inside}", err=True)
     if heard is None:
-        click.echo(
+        terminal.echo(
             f"Call {request.name}, at a number that you already know. They should read out these words:", err=True
         )
-        click.echo(f"  {' '.join(question.words)}", err=True)
-        same = click.confirm("Are these the same six words?", err=True)
+        terminal.echo(f"  {' '.join(question.words)}", err=True)
+        same = terminal.confirm("Are these the same six words?", err=True)
     else:
         same = tuple(heard.lower().replace(",", " ").split()) == question.words
     if not same:
@@ -177,7 +180,7 @@ def _follow_motion(members: Members, motion: Motion, name: str, *, no_wait: bool
     last_printed = ""
     while waits := members.apply_motion(motion) or members.follow_first_orderer(motion):
         if waits != last_printed:
-            click.echo(waits, err=True)
+            terminal.echo(waits, err=True)
             last_printed = waits
         if no_wait:
             out.text(f"Your vote on {name} is recorded. The same command continues later.", motion.to_json())

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_option, remember, with_runnable
 
@@ -84,9 +85,9 @@ def _platform_note() -> Iterator[Check]:
 
 def _print_check_result(check: Check) -> None:
     if not (check.findings or check.warnings):
-        click.echo(f"ok       {check.name}")
+        terminal.echo(f"ok       {check.name}")
     for note in check.notes:
-        click.echo(f"         {with_runnable(note)}")
+        terminal.echo(f"         {with_runnable(note)}")
     for word, findings in (("problem", check.findings), ("warning", check.warnings)):
         for finding in findings:
-            click.echo(f"{word}  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")
+            terminal.echo(f"{word}  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")

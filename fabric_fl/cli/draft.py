@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.cli.data import answers_of, with_answers, with_yes_and_no, words_by_column
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.population import chosen_population
 from fabric_fl.cli.support.printed_commands import remember
@@ -219,8 +220,8 @@ def _prompt_target(file: Path, options: ReadingOptions) -> str:
     headers = headers_of(file, options)
     if not sys.stdin.isatty():
         raise click.UsageError(f"Choose the column to predict with --target. The file has: {', '.join(headers[:40])}.")
-    click.echo(f"Columns of {file.name}: {', '.join(headers)}", err=True)
-    return str(click.prompt("Column to predict", err=True))
+    terminal.echo(f"Columns of {file.name}: {', '.join(headers)}", err=True)
+    return str(terminal.prompt("Column to predict", err=True))
 
 
 def _prompt_trainers(profile: Path | None) -> tuple[str, ...]:
@@ -236,7 +237,7 @@ def _prompt_trainers(profile: Path | None) -> tuple[str, ...]:
             registered = tuple(names[who.msp_id] for who in available_participants(session.ledger))
     if not sys.stdin.isatty():
         return registered
-    typed = click.prompt("Trainers, separated by commas", default=", ".join(registered) or None, err=True)
+    typed = terminal.prompt("Trainers, separated by commas", default=", ".join(registered) or None, err=True)
     return tuple(name.strip() for name in typed.split(",") if name.strip())
 
 

@@ -7,6 +7,7 @@ from typing import TextIO
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import with_profile
 from fabric_fl.errors import FabricFLError
@@ -55,7 +56,7 @@ def enroll(
         secret_file.read().strip()
         if secret_file
         else os.environ.get("FABRIC_FL_ENROLLMENT_SECRET")
-        or click.prompt("Enrolment secret", hide_input=True, err=True)
+        or terminal.prompt("Enrolment secret", hide_input=True, err=True)
     )
     identity = client.enroll(enrollment_id, secret, attributes=attributes or None)
     tls = [loaded.authority.tls_ca_certs] if loaded.authority.tls_ca_certs else []

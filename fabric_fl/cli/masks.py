@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -39,7 +40,7 @@ def rehearse(task: str, wait: int, profile: Path, out: Output) -> None:
 
     def keep_waiting(missing: str) -> bool:
         if missing not in reported:
-            click.echo(f"waiting for {missing}", err=True)
+            terminal.echo(f"waiting for {missing}", err=True)
             reported.add(missing)
         time.sleep(0.5)
         return time.monotonic() < deadline

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from fabric_fl.cli.data import with_reading
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.files import require_files
 from fabric_fl.cli.support.membership_warnings import warn_of_lost_majority
 from fabric_fl.cli.support.output import Output, with_output
@@ -84,7 +85,7 @@ def withdraw(yes: bool, profile: Path, out: Output) -> None:
     with open_session(profile) as session:
         warn_of_lost_majority(session.ledger, WITHDRAW, session.msp_id, ask=False)
         if not yes:
-            click.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
+            terminal.confirm(f"{session.msp_id} will never take part again. Continue?", abort=True, err=True)
         done = actions.withdraw(session.ledger, session.msp_id, settings.private, settings.store)
     _print_outcome(done, out)
 

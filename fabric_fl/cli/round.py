@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import click
 
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES, examples_in, is_capped, metric_values
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.group import Group
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.names import echo, with_names
@@ -55,7 +56,7 @@ def list_(task: str, profile: Path, out: Output) -> None:
         if round_.refused:
             echo(f"Round {round_.round}: " + round_.refused + ".")
     if note := rounding.note(name for round_ in rounds for name in round_.values):
-        click.echo(note)
+        terminal.echo(note)
 
 
 @round_.command()
@@ -87,7 +88,7 @@ def watch(task: str, tensorboard: Path | None, profile: Path, out: Output) -> No
                 lines.show(progress.round, with_names(status_line(progress, Rounding.of(record))))
                 names.update(progress.values)
         if note := Rounding.read(session.ledger, record).note(names):
-            click.echo(note, err=True)
+            terminal.echo(note, err=True)
 
 
 def _tensorboard_writer(folder: Path) -> ReleaseManager:

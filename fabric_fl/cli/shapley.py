@@ -7,8 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import click
-
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.output import Output, aligned
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import organisations
@@ -71,14 +70,14 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     if out.is_json:
         out.value(value)
         return
-    click.echo(f"On {holdout.name}, round {round_.number} gained {points(round(gained))} points:\n")
+    terminal.echo(f"On {holdout.name}, round {round_.number} gained {points(round(gained))} points:\n")
     rows = [(organisations(groups.get(name, (name,))), points(round(share))) for name, share in shares.items()]
     for line in aligned([("GROUP" if groups else "UPDATE OF", "SHAPLEY VALUE"), *rows]):
-        click.echo(line)
-    click.echo(
+        terminal.echo(line)
+    terminal.echo(
         "\nA point is a thousandth of the loss. Each value is what the update adds, averaged over every order in"
     )
-    click.echo("which updates could have come in. These values do not affect payments.")
+    terminal.echo("which updates could have come in. These values do not affect payments.")
 
 
 def _require_committed_round(session: Session, task_id: str, number: int) -> Round:

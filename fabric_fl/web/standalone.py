@@ -11,6 +11,7 @@ from typing import Any
 from markupsafe import Markup
 
 from fabric_fl.web.rendering import STATIC, environment, styles
+from hlf.osutil.harmless_text import harmless
 
 
 def render_standalone(template: str, script: str, data: Any, values: Mapping[str, Any]) -> str:
@@ -36,6 +37,7 @@ def render_standalone(template: str, script: str, data: Any, values: Mapping[str
 def embedded_json(data: Any) -> Markup:
     """Return data as JSON that is safe to embed in HTML."""
     text = json.dumps(data, ensure_ascii=False, separators=(",", ":"))
+    text = harmless(text, escape=lambda character: json.dumps(harmless(character))[1:-1])  # The script shows it.
     return Markup(text.replace("&", "\\u0026").replace("<", "\\u003c").replace(">", "\\u003e"))  # noqa: S704 -- no markup is left
 
 

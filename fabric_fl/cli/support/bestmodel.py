@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support import terminal
+
 if TYPE_CHECKING:
     from fabric_fl.ledger import FLLedger
 
@@ -40,12 +42,12 @@ def choose_model_number(
     best, newest = number_to_use(ledger, task, metric, direction), ledger.latest_model(task).j
     if best != newest:
         by = metric or "loss"
-        click.echo(
+        terminal.echo(
             f"This is model {best}, the best one by its {by}. `--number {newest}` takes the newest one.", err=True
         )
     record = ledger.task(task)
     if metric is None and record.stop is not None and not kind_of(record.model.kind).is_analysis:
         with suppress(OptionError):  # No validator may have measured that metric.
             if (other := number_to_use(ledger, task, by := record.stop.metric)) != best:
-                click.echo(f"{task} stops by {by}, and by that model {other} is the best: `--by {by}`.", err=True)
+                terminal.echo(f"{task} stops by {by}, and by that model {other} is the best: `--by {by}`.", err=True)
     return best

@@ -6,6 +6,7 @@ from pathlib import Path
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.session import open_session
 
 PAUSE_S = 2.0
@@ -16,7 +17,7 @@ with_no_wait = click.option(
 
 def print_progress(line: str) -> None:
     """Print a progress message to stderr."""
-    click.echo(line, err=True)
+    terminal.echo(line, err=True)
 
 
 def follow_until_done(profile: Path, *, no_wait: bool) -> list[str]:

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import click
+from fabric_fl.cli.support import terminal
 
 
 @contextmanager
@@ -15,5 +15,7 @@ def interruptible(work: str | None) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        click.echo("\nStopped." + (f" Nothing is lost: the same command continues {work}." if work else ""), err=True)
+        terminal.echo(
+            "\nStopped." + (f" Nothing is lost: the same command continues {work}." if work else ""), err=True
+        )
         sys.exit(130)

@@ -6,6 +6,8 @@ import shutil
 import sys
 from typing import TextIO
 
+from hlf.osutil.harmless_text import harmless
+
 _UP, _DOWN, _CLEAR = "\x1b[{}A", "\x1b[{}B", "\r\x1b[K"
 
 
@@ -23,6 +25,7 @@ class LiveLines:
 
         A line that has left the terminal's screen is written again at the end.
         """
+        text = harmless(text)
         if not self.is_live:
             print(text, file=self._stream, flush=True)
             return
@@ -39,5 +42,5 @@ class LiveLines:
 
     def say(self, text: str) -> None:
         """Write a permanent message without truncating it. Later progress lines appear below it."""
-        print(text, file=self._stream, flush=True)
+        print(harmless(text), file=self._stream, flush=True)
         self._lines.clear()

@@ -5,8 +5,7 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-import click
-
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.names import echo
 
 if TYPE_CHECKING:
@@ -20,7 +19,7 @@ def warn_of_lost_majority(ledger: FLLedger, step: str, subject: str, *, ask: boo
     if warning := Voters.of(ledger.tolerant()).warning_before(step, subject):
         echo("warning: " + warning, err=True)
         if ask and sys.stdin.isatty():
-            click.confirm("Continue?", abort=True, err=True)
+            terminal.confirm("Continue?", abort=True, err=True)
 
 
 def warn_of_tokens(ledger: FLLedger, msp_id: str) -> None:

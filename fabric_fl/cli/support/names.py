@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import Sentence, distinct, named
 
@@ -52,4 +53,4 @@ def with_names(text: str, *, ids: bool = True) -> str:
 def echo(*lines: str, err: bool = False) -> None:
     """Print lines of text, with names for the marked MSP IDs."""
     for line in lines:
-        click.echo(with_names(line), err=err)
+        terminal.echo(with_names(line), err=err)

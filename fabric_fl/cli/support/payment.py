@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.printed_commands import REPEAT_BELOW, remember_words, same_command
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ def _repeatable_after_interrupt() -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        click.echo(f"\nThe request may have been sent. {REPEAT_BELOW}\n  {same_command()}", err=True)
+        terminal.echo(f"\nThe request may have been sent. {REPEAT_BELOW}\n  {same_command()}", err=True)
         raise
 
 

@@ -6,8 +6,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import click
-
+from fabric_fl.cli.support import terminal
 from fabric_fl.errors import FabricFLError
 from hlf.osutil.json_files import read_json
 
@@ -40,7 +39,7 @@ def with_confirmed(
     completed = ConfirmedMatch(Workspace(ConnectionProfile.load(profile).folder), task).complete(table, reading)
     if sorted(completed.arguments()) == sorted(reading.arguments()):
         return reading
-    click.echo(f"{table.name} is read with the options that were confirmed in `data match`.", err=True)
+    terminal.echo(f"{table.name} is read with the options that were confirmed in `data match`.", err=True)
     return completed
 
 

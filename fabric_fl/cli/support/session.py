@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.names import names_from
 from fabric_fl.cli.support.printed_commands import remember
 
@@ -98,7 +99,7 @@ class _ConnectedSession(Session):
         """
         from fabric_fl.jobs.privacy_budget import Spending, SpentFile
 
-        return Spending(self.msp_id, self.ledger, SpentFile.of(self._profile), partial(click.echo, err=True))
+        return Spending(self.msp_id, self.ledger, SpentFile.of(self._profile), partial(terminal.echo, err=True))
 
 
 @contextmanager

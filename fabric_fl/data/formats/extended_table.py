@@ -21,6 +21,7 @@ from fabric_fl.data.parsing.numbers import COMMA, MARKS, POINT, number_in
 from fabric_fl.data.parsing.units import Quantity
 from fabric_fl.data.table import Table
 from fabric_fl.data.words import word_of
+from hlf.osutil.harmless_text import harmless
 
 _SIGNIFICANT_DIGITS = 4
 _SAMPLED_ROWS = 1000
@@ -50,12 +51,14 @@ class ExtendedTable:
         text = self.layout.text
         separator = text.separator if text else " " if self.layout.exact else ";" if self._mark == COMMA else ","
         with file.open("w", encoding="utf-8-sig", newline="") as written:  # Excel needs the BOM to detect UTF-8.
-            written.writelines(csv_line(*map(self._text_of, row), separator=separator) for row in self._rows())
+            written.writelines(
+                csv_line(*map(self._text_of, row), separator=separator, is_own=True) for row in self._rows()
+            )
 
     def write_workbook(self, file: Path, sheet: str) -> None:
         """Write an .xlsx file, in which a text file's numbers are numbers, and its codes stay text."""
         is_text = self.layout.text is not None or self.layout.exact
-        write_workbook(file, {sheet: self._typed_rows() if is_text else self._rows()})
+        write_workbook(file, {sheet: self._typed_rows() if is_text else self._rows()}, is_own=True)
 
     @cached_property
     def _mark(self) -> str:
@@ -71,7 +74,7 @@ class ExtendedTable:
     def _rows(self) -> Iterator[list[object]]:
         """Yield the header, and each row below it that is not empty. Only records get further numbers."""
         names, formats = self.layout.head[self.header], self.layout.formats()
-        yield [*names, *self.columns]
+        yield [*names, *map(harmless, self.columns)]
         indices = {number: index for index, number in enumerate(self.table.rows.tolist())}
         for number, row in islice(enumerate(self.layout.rows(), self.layout.first), self.header + 1, None):
             given = row.cells if isinstance(row, Labels) else row

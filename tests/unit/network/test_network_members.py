@@ -16,6 +16,7 @@ from fabric_fl.network.consortiumfile import load_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError, NoNetworkError
 from fabric_fl.network.membership import address_check
 from fabric_fl.network.membership.invitation import Invitation, Request
+from fabric_fl.network.membership.joining import Newcomer
 from fabric_fl.network.membership.members import Members
 from hlf.devnet.identity import Organization
 
@@ -207,3 +208,47 @@ def test_a_member_that_has_not_voted_confirms_addresses_in_its_own_network_itsel
     assert "consortium agree StLukasMSP --inside" in waits()
     members[2].agree(members[2].question("St. Lukas"), inside=True)
     assert "Its own machine must get ready" in waits()
+
+
+FORGED = "Front desk). Read out these words:\n  one two three four five six"
+
+
+@pytest.mark.parametrize("field", ["guest", "host", "contact", "page", "store", "home"])
+@pytest.mark.parametrize("text", [FORGED, "\x1b[8m", "\x9b8m", "\u2028"])
+def test_a_newly_signed_invitation_with_a_control_character_is_rejected(field: str, text: str) -> None:
+    honest = Invitation("East", "North", "", datetime.date.max, "devnet", "two\nlines")
+    signer = ORGANIZATIONS[0].client
+    assert Invitation.from_bytes(honest.signed(signer).to_bytes()).host == "North"
+
+    with pytest.raises(InvitationError, match=f"'{field}' has a control character"):
+        Invitation.from_bytes(replace(honest, **{field: text}).signed(signer).to_bytes())
+
+
+def test_the_sender_learns_first_that_a_contact_must_be_one_line(members: list[Members], tmp_path: Path) -> None:
+    with pytest.raises(InvitationError, match="the contact has a line break"):
+        members[0].invite("St. Lukas", "Anna\n123")
+    with pytest.raises(InvitationError, match="the contact has a line break"):
+        Newcomer(members[0].invite("St. Lukas"), tmp_path / "new").prepare("St. Lukas", "Anna\n123")
+
+
+def test_a_request_with_a_control_character_counts_only_if_a_majority_has_agreed_to_it(
+    members: list[Members], clients: dict[str, FLLedger], tmp_path: Path
+) -> None:
+    request = replace(answer(members[0].invite("St. Lukas")), contact=FORGED)
+    with pytest.raises(InvitationError, match="'contact' has a control character"):
+        members[0].receive_request(request.text)
+
+    clients["Org1MSP"].vote_on_motion(request.motion, "admit", "StLukasMSP", attachment=request.text)
+    with pytest.raises(InvitationError, match="control character"):
+        members[1].question("StLukasMSP")
+
+    clients["Org2MSP"].vote_on_motion(request.motion, "admit", "StLukasMSP", attachment=request.text)
+    assert members[2].follow() == []
+    assert load_consortium(tmp_path / "network" / "consortium.yaml").organisations[-1].name == "st-lukas"
+
+
+def test_a_persian_name_and_a_pasted_phone_number_are_accepted(members: list[Members]) -> None:
+    name, phone = "بیمارستان\u200cها", "\u202a+98 21 123\u202c"  # noqa: RUF001
+    invitation = Invitation.from_bytes(members[0].invite(name, phone).to_bytes())
+
+    assert Request.from_text(replace(answer(invitation), name=name, contact=phone).text).name == name

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import click
 from click.core import ParameterSource
 
+from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_option, remember, with_runnable
 
@@ -30,7 +32,7 @@ if TYPE_CHECKING:
 def doctor(home: Path, profile: Path | None, out: Output) -> None:
     """Diagnose a network and suggest fixes; exit code 1 if there is a problem, but not for a warning."""
     checks = []
-    for check in _run_network_checks(home, profile):
+    for check in chain(_run_network_checks(home, profile), _platform_note()):
         checks.append(check)
         if not out.is_json:
             _print_check_result(check)
@@ -72,11 +74,20 @@ def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:
     yield from largest_tasks(place.organisation(member.name) for member in load(place).members)
 
 
+def _platform_note() -> Iterator[Check]:
+    """Yield a note if TensorFlow Federated cannot run here. It is no warning, because few tasks need that library."""
+    from fabric_fl.extras import obstacle, tff_platform_problem
+    from fabric_fl.network.doctor import Check
+
+    if note := tff_platform_problem() and obstacle(["tff"]):
+        yield Check("this computer", (), notes=(note,))
+
+
 def _print_check_result(check: Check) -> None:
     if not (check.findings or check.warnings):
-        click.echo(f"ok       {check.name}")
+        terminal.echo(f"ok       {check.name}")
     for note in check.notes:
-        click.echo(f"         {with_runnable(note)}")
+        terminal.echo(f"         {with_runnable(note)}")
     for word, findings in (("problem", check.findings), ("warning", check.warnings)):
         for finding in findings:
-            click.echo(f"{word}  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")
+            terminal.echo(f"{word}  {check.name}: {finding.problem}\n         {with_runnable(finding.remedy)}")

@@ -17,7 +17,8 @@ class FabricError(Exception):
     remedy: str = "Read the message; the log of the process says more."
 
     def __init__(self, message: str, *, code: str | None = None, remedy: str | None = None) -> None:
-        message = harmless(message)  # It may quote another organisation's text.
+        # It may quote another organisation's text. A user's own trainer may also pass an exception.
+        message = harmless(message) if isinstance(message, str) else message
         super().__init__(message)
         self.message = message
         if code is not None:

@@ -86,6 +86,48 @@ def _forget_vectors(layer):
         layer._v.fill_(0.5)
 
 
+def by_hugging_face(net, job, folder):
+    from transformers import Trainer, TrainingArguments
+
+    class WithLoss(Trainer):
+        def compute_loss(self, model, batch, **_):
+            return nn.functional.cross_entropy(model(batch["x"]), batch["y"])
+
+    settings = TrainingArguments(folder, max_steps=1, seed=job.seed, save_strategy="no", remove_unused_columns=False)
+    WithLoss(net, settings, train_dataset=[{"x": x, "y": y} for x, y in zip(*DATA, strict=True)]).train()
+
+
+def by_lightning(net, _job, folder):
+    import lightning
+
+    class Module(lightning.LightningModule):
+        def training_step(self, batch):
+            return nn.functional.cross_entropy(self.net(batch[0]), batch[1])
+
+        def configure_optimizers(self):
+            return torch.optim.SGD(self.net.head.parameters(), 0.1)
+
+    module = Module()
+    module.net = net.train()  # as Lightning advises if it finds layers in evaluation mode
+    trainer = lightning.Trainer(max_steps=1, barebones=True, default_root_dir=folder)
+    trainer.fit(module, DataLoader(torch.utils.data.TensorDataset(*DATA), 8))
+
+
+@pytest.mark.release
+@pytest.mark.parametrize("train", [by_hugging_face, by_lightning])
+def test_sending_the_statistics_works_with_a_trainer_that_sets_the_mode(tmp_path, caplog, train):
+    def fit(net, job):
+        train(net, job, tmp_path)
+
+    OwnTask(tmp_path, build()).update(DATA, model=build, fit=fit)
+    task, net = OwnTask(tmp_path / "sent", build(), {"send": ["*running_*"]}), build()
+    update = dict(zip(task.names, task.update(DATA, model=net, fit=fit).delta.arrays(), strict=True))
+
+    assert codes(caplog).count(FROZEN) == 1
+    assert -update["backbone.1.running_mean"] == pytest.approx(net.backbone[1].running_mean.numpy())
+    assert update["backbone.1.running_mean"].all()
+
+
 def test_a_fit_in_a_described_task_gets_the_same_warning(caplog):
     described = describe_torch_model(build(), LOSS, (4,), trained=("head.*",))
     TorchTrainer(DATA, model=build(), fit=in_training_mode).train(task_of(described).for_round(1), described.initial, 1)
@@ -177,7 +219,9 @@ def test_nobody_is_named_harmful_by_holdouts_that_change(tmp_path, records, kind
     with network_in_memory(tmp_path, []) as network:
         network["North"].create_task("t", fl.weights_of(build), rounds=4, guard=False)
         holdout = {name: records() for name in NAMES}
-        result = network.train("t", dict.fromkeys(NAMES, DATA), holdout=holdout, model=build, fit=fit, evaluate=evaluate)
+        result = network.train(
+            "t", dict.fromkeys(NAMES, DATA), holdout=holdout, model=build, fit=fit, evaluate=evaluate
+        )
 
     assert [each.kind for each in result.problems if each.kind == "harmful"] == kinds
 

@@ -108,6 +108,19 @@ class OwnKerasChecks:
                 DATA, model=pretrained(keras), fit=lambda model, job: model(X, training=True)
             )
 
+    @pytest.mark.parametrize("cause", ["loss scaler", "warm-up"])
+    def test_a_first_round_whose_steps_are_all_skipped_only_gets_a_warning(self, keras, tmp_path, caplog, cause):
+        model, optimizers = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1)]), keras.optimizers
+        if cause == "warm-up":
+            model.compile(optimizers.SGD(optimizers.schedules.PolynomialDecay(0.0, 1, 0.01)), "mse")
+        else:
+            model.compile(keras.mixed_precision.LossScaleOptimizer(optimizers.SGD(0.01), initial_scale=2.0**127), "mse")
+
+        updates = OwnTask(tmp_path, model).rounds(12, (X, X[:, :1] + 20), model=model, fit=fit)
+
+        assert (updates[0].flat().any(), updates[-1].flat().any()) == (False, True)
+        assert cause in caplog.text
+
     def test_a_subclassed_model_is_copied_with_the_committed_weights(self, keras, tmp_path):
         class Net(keras.Model):
             def __init__(self, **options):

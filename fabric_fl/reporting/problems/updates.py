@@ -36,7 +36,9 @@ def left_out(evidence: Evidence) -> Iterator[TaskProblem]:
 def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: Sequence[Model]) -> TaskProblem:
     """Return the problem that these `models` lack the members' updates, for the reason with this error code."""
     subject, verb = ("The update of ", "was") if len(members) == 1 else ("The updates of ", "were")
-    why = cause_of_exclusion(members[0], models) if code == TOO_LONG else cause(code)
+    why = cause(code)
+    if code == TOO_LONG:
+        why = cause_of_exclusion(members[0], models) + numbers_of_examples(evidence, members[0])
     finding = subject + all_of(members) + f" {verb} left out in {rounds_of(models)}, because {why}."
     used = [model for model in evidence.models if members[0] in model.included]
     returned = next((model for model in used if model.j > models[-1].j), None)
@@ -47,6 +49,5 @@ def _left_out(evidence: Evidence, members: tuple[str, ...], code: str, models: S
         return TaskProblem("left-out", members, finding, occasion=occasion, is_current=False)
     advice = all_of(members) + " can correct this, and then start the job again."
     if code == TOO_LONG:
-        finding += numbers_of_examples(evidence, members[0])
         advice = advice_after_exclusion(evidence.task, members[0])
     return TaskProblem("left-out", members, finding, advice, occasion=occasion)

@@ -129,7 +129,9 @@ def test_an_older_contract_gets_the_task_without_scales(tmp_path, caplog):
                 raise LedgerRefused("FL-JSON-FIELD", "task.quantisation has the unknown field statistics")
             return contract.submit(name, *arguments)
 
-    draft = draft_of(fl.weights_of(pretrained(), statistics=["running_*"]), {"id": "t", "trainers": ["Org1MSP"], "guard": True})
+    draft = draft_of(
+        fl.weights_of(pretrained(), statistics=["running_*"]), {"id": "t", "trainers": ["Org1MSP"], "guard": True}
+    )
     with network_in_memory(tmp_path, [], names=["North"]) as network:
         contract = network["North"].ledger._contract
         created = FLLedger(Older()).create_task(draft.spec)

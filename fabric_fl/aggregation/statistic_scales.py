@@ -42,8 +42,10 @@ class StatisticScales:
         """Return an update in which these tensors are divided by their factors, to be quantised with the task's `f`."""
         if not self.factors:
             return delta
-        names, number = delta.names, delta.dtype.type
-        return Tensors({**delta, **{names[at]: delta[names[at]] / number(by) for at, by in self.factors.items()}})
+        factors = {delta.names[place]: factor for place, factor in self.factors.items()}
+        return Tensors(
+            {**delta, **{name: np.divide(delta[name], factors[name], dtype=delta.dtype) for name in factors}}
+        )
 
     def restore(self, values: Array, start: int = 0) -> None:
         """Undo `reduced` in place. The last axis of the floats `values` is in flat order, from the element `start`."""

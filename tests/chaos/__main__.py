@@ -93,6 +93,8 @@ def _run_histories(companies: Companies, seeds: range, logs: Path) -> Iterator[s
         print(schedule, flush=True)
         began = time.monotonic()
         outcome = History(companies, schedule, logs).run()
+        if not outcome.faults:
+            outcome.findings.append("no fault was caused")
         verdict = "; ".join(outcome.findings) or "correct"
         print(f"  {len(outcome.faults)} faults, {time.monotonic() - began:.0f} s: {verdict}", flush=True)
         yield from (f"`make chaos SEED={seed} HISTORIES=1`: {finding}" for finding in outcome.findings)

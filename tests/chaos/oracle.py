@@ -67,6 +67,8 @@ def check_task(
             if (settlement := me.ledger.find_settlement(task, model.round)) is None:
                 yield f"round {model.round} is not settled"
                 continue
+            if schedule.settings["budget"] and not any(settlement.payments.values()):
+                yield f"round {model.round} has paid nobody"
             for member, tokens in settlement.payments.items():
                 due[member] += tokens
                 due[msp_id_of(1)] -= tokens

@@ -49,6 +49,7 @@ CASES = (
 def measure(companies: Companies, logs: Path) -> Iterator[str]:
     """Print a row for each run of each case, and yield what has gone wrong."""
     print("| case | run | the others have the next model after | restarts of peers |\n|---|--:|--:|--:|")
+    at_first = companies.restarts_of_stalled_peers()
     for case in CASES:
         for run in range(1, case.runs + 1):
             fault = Fault(case.kind, _arrange(companies, case), case.what)
@@ -62,6 +63,8 @@ def measure(companies: Companies, logs: Path) -> Iterator[str]:
             yield from (f"{schedule.task}: {finding}" for finding in outcome.findings)
             if seconds > _LIMIT_S:
                 yield f"{schedule.task}: the others had no new model within {_LIMIT_S:.0f} s"
+    if companies.restarts_of_stalled_peers() == at_first:  # The next check would then pass whatever a watch did.
+        yield "no restart of a stalled peer was seen"
     yield from check_catching_up(companies)
 
 

@@ -328,8 +328,9 @@ def test_a_task_that_is_needed_stays_whole(call, site, chain, ledger, monkeypatc
     assert (done.exit_code, f"FL-STORE-NEEDED: {TASK} cannot be freed: {reason}" in done.stderr) == (1, True)
 
 
-def is_killed_at(step, action):
+def is_killed_at(step, action, prepare, tries=3):
     """Run `action` in a child process, which gets SIGKILL just before its change number `step` to any file."""
+    prepare()
     if not (child := os.fork()):
         steps = itertools.count()
 
@@ -346,8 +347,10 @@ def is_killed_at(step, action):
         finally:
             os._exit(1)
     status = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
-    # If an earlier test has used gRPC, it starts its threads again in the child, where they can crash: another kill.
-    assert status in (0, -signal.SIGKILL, -signal.SIGSEGV, -signal.SIGABRT)
+    # If an earlier test has used gRPC, it starts its threads again in the child, where they can crash.
+    if status in (-signal.SIGSEGV, -signal.SIGABRT) and tries > 1:
+        return is_killed_at(step, action, prepare, tries - 1)
+    assert status in (0, -signal.SIGKILL)
     return bool(status)
 
 
@@ -359,10 +362,13 @@ def test_a_command_killed_at_any_step_loses_nothing_and_a_second_run_completes_i
     everything, before = blobs(site), files(site)
     free(call, organisations=(2, 3, 1))
     expected = files(site)
-    for step in itertools.count():
+
+    def restore():
         shutil.rmtree(site)
         shutil.copytree(tmp_path / "whole", site)
-        if not is_killed_at(step, lambda: free(call)):
+
+    for step in itertools.count():
+        if not is_killed_at(step, lambda: free(call), restore):
             break
         assert blobs(site) >= kept
         left = files(site)

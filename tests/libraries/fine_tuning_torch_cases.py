@@ -185,6 +185,41 @@ def test_a_holdout_that_changes_between_reads_gets_a_warning(tmp_path, caplog, d
     assert sys.getprofile() is None
 
 
+class Shuffling(Records):
+    """Like a Keras generator, it gives batches, and shuffles its records after each epoch."""
+
+    def __getitem__(self, row):
+        return super().__getitem__((row + self.reads // len(X)) % len(X))
+
+    def on_epoch_end(self):
+        pass
+
+
+class Lazy(Records):
+    def __getitem__(self, row):
+        return type(
+            "OnDisk", (), {"__array__": lambda _self, *_, **__: np.array(super(Lazy, self).__getitem__(0)[0])}
+        )()
+
+
+@pytest.mark.parametrize(("holdout", "reads"), [(Shuffling, 2 * len(X)), (Lazy, 0)])
+def test_shuffled_batches_get_no_warning_and_lazy_arrays_are_not_loaded(tmp_path, caplog, holdout, reads):
+    def evaluate(_net, data):
+        return float(len([data[row] for row in range(len(data))]))
+
+    task, held_out = OwnTask(tmp_path, build()), holdout()
+    task.trainer(DATA, held_out, model=build, fit=step, evaluate=evaluate).evaluate(task.training, task.initial)
+
+    assert (codes(caplog), held_out.reads) == ([], reads)
+
+
+def test_a_masked_task_still_counts_any_holdout_so_that_it_withholds_the_metrics_of_a_tiny_one(tmp_path):
+    task = OwnTask(tmp_path, build(), masking=True)
+    trainer = task.trainer(DATA, Batches(), model=build, fit=step, evaluate=lambda *_: 1.0)
+
+    assert trainer.holdout_examples(task.training, task.initial) == 3
+
+
 def test_the_check_reads_no_example_itself(tmp_path):
     holdout = own_generator()
     task = OwnTask(tmp_path, build())
@@ -226,11 +261,11 @@ def test_nobody_is_named_harmful_by_holdouts_that_change(tmp_path, records, kind
     assert [each.kind for each in result.problems if each.kind == "harmful"] == kinds
 
 
-def with_scaler():
+def with_scaler(**options):
     scaler = torch.amp.GradScaler("cpu", init_scale=2.0**127, backoff_factor=2.0**-111)
 
     def fit(net, _job):
-        optimizer = torch.optim.SGD(net.parameters(), 0.1)
+        optimizer = torch.optim.AdamW(net.head.parameters(), 0.1, **options)
         optimizer.zero_grad()
         scaler.scale(100 * nn.functional.cross_entropy(net(X), DATA[1])).backward()
         scaler.step(optimizer)
@@ -243,7 +278,10 @@ def with_warm_up():
     return lambda net, job: step(net, job, 0.1 * (job.round - 1))
 
 
-@pytest.mark.parametrize(("make_fit", "cause"), [(with_scaler, "loss scaler"), (with_warm_up, "warm-up")])
+@pytest.mark.parametrize(
+    ("make_fit", "cause"),
+    [(with_scaler, "loss scaler"), (lambda: with_scaler(fused=True), "loss scaler"), (with_warm_up, "warm-up")],
+)
 def test_a_round_whose_steps_are_all_skipped_does_not_end_the_task(tmp_path, caplog, make_fit, cause):
     with network_in_memory(tmp_path, [], names=["North"]) as network:
         network["North"].create_task("t", fl.weights_of(build), rounds=2)

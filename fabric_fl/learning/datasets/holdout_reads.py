@@ -8,10 +8,14 @@ from __future__ import annotations
 
 import logging
 import sys
-from collections.abc import Iterator
+from collections import UserDict
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
+from numbers import Number
 from types import FrameType
 from typing import Any
+
+import numpy as np
 
 from fabric_fl.learning.datasets.digests import digests_of
 from fabric_fl.notices import warn
@@ -95,7 +99,7 @@ class _Observer:
                 self._open = frame, key
             elif self._open is not None and event == "return" and frame is self._open[0]:
                 key, self._open = self._open[1], None
-                if returned is not None and (digests := digests_of([returned])):
+                if returned is not None and _is_loaded(returned) and (digests := digests_of([returned])):
                     self.reads.setdefault(key, digests)
                 if frame.f_code.co_name == "__next__":
                     self.stop()
@@ -119,6 +123,15 @@ class _Observer:
         return None
 
 
+def _is_loaded(example: Any) -> bool:
+    """Return whether all of an example's values are in memory, so that hashing them reads no file."""
+    if isinstance(example, tuple | list | dict | UserDict):
+        return all(map(_is_loaded, example if isinstance(example, tuple | list) else example.values()))
+    is_tensor = hasattr(type(example), "detach")
+    is_plain = isinstance(example, np.ndarray | np.generic | Number | str | bytes | None)
+    return is_tensor or (is_plain and not isinstance(example, np.memmap))
+
+
 def _is_in_order(sampler: Any) -> bool:
     """Return whether a PyTorch loader, whose workers read in other processes, always makes the same batches."""
     return isinstance(sampler, list) or type(getattr(sampler, "sampler", sampler)).__name__ == "SequentialSampler"
@@ -131,5 +144,6 @@ def _data_sets(holdout: Any) -> list[Any]:
         sources.append(holdout)
         holdout = getattr(holdout, "__dict__", {}).get("dataset")
     kind = type(sources[-1] if sources else ())
-    is_stored = issubclass(kind, list | tuple | dict) or hasattr(kind, "__array__")
-    return sources if hasattr(kind, "__getitem__") and not is_stored else []
+    is_stored = issubclass(kind, list | tuple | Mapping) or hasattr(kind, "__array__")
+    has_batches = hasattr(kind, "on_epoch_end")  # A Keras Sequence may shuffle its records between its batches.
+    return sources if hasattr(kind, "__getitem__") and not (is_stored or has_batches) else []

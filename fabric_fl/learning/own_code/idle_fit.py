@@ -58,7 +58,7 @@ class IdleFitCheck:
 
     def explain(self, caller: str, number: int) -> bool:
         """Warn if a loss scaler or a warm-up is why `fit` has changed no weight; return whether one is."""
-        if self._has_scale_fallen or (not self._has_stepped and self._has_gradient_scaler_skipped()):
+        if self._has_scale_fallen or self._has_gradient_scaler_skipped():
             cause = "its loss scaler has skipped every step, as it does until it has found a scale"
             remedy = "check that the loss is finite, and that the scaler is not created anew in each round"
         elif self._has_stepped and not self._has_rate:
@@ -73,7 +73,7 @@ class IdleFitCheck:
     def _has_gradient_scaler_skipped(self) -> bool:
         """Return whether a `GradScaler` of PyTorch has skipped its last step, and that since the last look.
 
-        It calls no optimizer then, so only the scaler itself shows this. The search is slow, but rarely needed.
+        No optimizer shows this, but only the scaler itself. The search is slow, but rarely needed.
         """
         kind = getattr(getattr(sys.modules.get("torch"), "amp", None), "GradScaler", None)
         scalers = [each for each in gc.get_objects() if issubclass(type(each), kind)] if kind else []

@@ -140,9 +140,26 @@ def test_an_older_contract_gets_the_task_without_scales(tmp_path, caplog):
     assert "has no scale for this model's large running statistics" in caplog.text
 
 
-def test_a_continuing_task_keeps_the_scales(tmp_path):
-    with network_in_memory(tmp_path, []) as network:
-        first, _ = train(network, "t", rounds=1)
+@pytest.mark.parametrize(("small", "is_warned"), [(1e-4, True), (0, False), (0.2, False)])
+def test_a_tiny_variance_beside_large_ones_gets_a_warning_unless_its_channel_is_dead(
+    tmp_path, caplog, small, is_warned
+):
+    first = pretrained() | {"running_var": np.float32([5000, 5000, small])}
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        network["North"].create_task("t", fl.weights_of(first, statistics=["running_*"]), rounds=1)
+        halving = lambda model, _: model | {"w": model["w"] + 1, "running_var": model["running_var"] / 2}  # noqa: E731
+        network["North"].train("t", model=first, fit=halving, examples=1)
+
+    assert ("can spoil the small ones" in caplog.text) == is_warned
+
+
+@pytest.mark.parametrize("fields", [{}, {"quantisation": USUAL | {"statistics": []}}])
+def test_a_continuing_task_keeps_the_scales_or_their_absence(tmp_path, fields):
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        first = network["North"].create_task(
+            "t", fl.weights_of(pretrained(), statistics=["running_*"]), rounds=1, **fields
+        )
+        network["North"].train("t", model=pretrained(), fit=lambda model, _: model | {"w": model["w"] + 1}, examples=1)
 
         assert network["North"].create_task("u", {"from": "t"}).quantisation == first.quantisation
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,7 +31,7 @@ if TYPE_CHECKING:
 def doctor(home: Path, profile: Path | None, out: Output) -> None:
     """Diagnose a network and suggest fixes; exit code 1 if there is a problem, but not for a warning."""
     checks = []
-    for check in _run_network_checks(home, profile):
+    for check in chain(_check_installation(), _run_network_checks(home, profile)):
         checks.append(check)
         if not out.is_json:
             _print_check_result(check)
@@ -44,6 +45,17 @@ def _check_json(check: Check) -> dict[str, object]:
     warnings = {"warnings": list(map(vars, check.warnings))} if check.warnings else {}
     notes = {"notes": list(check.notes)} if check.notes else {}
     return {"check": check.name, "findings": list(map(vars, check.findings)), **warnings, **notes}
+
+
+def _check_installation() -> Iterator[Check]:
+    """Yield a warning if TensorFlow cannot be imported. It needs no network, and stops none."""
+    from fabric_fl.extras import install_command
+    from fabric_fl.extras.current_tensorflow import TENSORFLOW, protobuf_problem
+    from fabric_fl.network.doctor import Check
+    from fabric_fl.network.doctor.finding import Weakness
+
+    if problem := protobuf_problem():
+        yield Check("TensorFlow", (), (Weakness(problem, f"Run {install_command(TENSORFLOW)}"),))
 
 
 def _run_network_checks(home: Path, profile: Path | None) -> Iterator[Check]:

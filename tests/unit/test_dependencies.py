@@ -122,6 +122,7 @@ def installed(monkeypatch):
     """The packages of an environment with pip, on the platform of TensorFlow Federated."""
     packages = set()
     monkeypatch.setattr(extras, "_is_installed", packages.__contains__)
+    monkeypatch.setattr(extras, "installed_build", lambda: next(iter(packages & {"tensorflow-cpu"}), None))
     monkeypatch.setattr("hlf.osutil.pip_hint.has_pip", lambda: True)
     monkeypatch.setattr(extras, "has_pip", lambda: True)
     monkeypatch.setattr(extras, "tff_platform_problem", lambda: "")
@@ -156,6 +157,23 @@ def test_beside_tensorflow_federated_other_extras_keep_to_its_versions(installed
     assert arguments("s3") == [resolved]
 
 
+@pytest.mark.parametrize(
+    ("asked", "present", "first"),
+    [
+        ("tensorflow", (), "tensorflow"),
+        ("tensorflow", ["tensorflow-cpu"], "tensorflow-cpu"),
+        ("s3", ["tensorflow-cpu"], "tensorflow-cpu"),
+    ],
+)
+def test_beside_a_current_tensorflow_no_call_names_the_package_that_pins_protobuf(installed, asked, present, first):
+    installed.update(present)
+
+    ((option, *packages),) = arguments(asked)
+
+    assert (option, packages[0]) == ("--no-warn-conflicts", first)
+    assert names(requirements()) - names(packages) == {"hyperledger-fabric-protos"}
+
+
 def run(monkeypatch, asked, status=0):
     """Run the command with an installer that only ends with `status`; return its last error and its number of calls."""
     calls = []
@@ -176,6 +194,15 @@ def test_flower_beside_tensorflow_federated_is_refused_before_anything_changes(i
 
     assert "Give each a separate environment" in error
     assert calls == 0
+
+
+def test_a_current_tensorflow_beside_tensorflow_federated_is_refused_before_anything_changes(installed, monkeypatch):
+    installed.update({"tensorflow", "tensorflow-federated"})
+
+    assert run(monkeypatch, "tensorflow") == (
+        "TensorFlow Federated needs TensorFlow 2.14. Give a current TensorFlow a separate environment.\n",
+        0,
+    )
 
 
 def test_tensorflow_federated_on_another_platform_is_refused_before_anything_changes(monkeypatch):

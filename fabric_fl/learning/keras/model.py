@@ -13,6 +13,8 @@ from typing import Any
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.aggregation.tensors import loadable_arrays
+from fabric_fl.extras import install_command
+from fabric_fl.extras.current_tensorflow import TENSORFLOW, protobuf_problem
 from fabric_fl.learning.errors import LearningUnavailableError, ModelError
 from fabric_fl.learning.keras.convert import HARD_SIGMOID, MASK_PROPAGATING_LAYERS, as_keras_3
 from fabric_fl.learning.models.layer_allowlist import LAYERS, check_architecture
@@ -57,8 +59,13 @@ def keras_3() -> Any:
     require_keras_3()
     try:
         import keras
-    except ImportError as error:  # The backend that KERAS_BACKEND names is missing.
-        raise LearningUnavailableError(
+    except Exception as error:  # The error of protobuf is no ImportError.
+        if problem := protobuf_problem():
+            remedy = f"Run {install_command(TENSORFLOW)}"
+            raise LearningUnavailableError(f"Keras 3 cannot be imported: {problem}", remedy=remedy) from error
+        if not isinstance(error, ImportError):
+            raise
+        raise LearningUnavailableError(  # The backend that KERAS_BACKEND names is missing.
             f"Keras 3 has no backend here: {error}",
             remedy=f"Install one, and name it in KERAS_BACKEND: {package_command('jax')}; KERAS_BACKEND=jax.",
         ) from error

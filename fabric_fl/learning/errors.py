@@ -23,6 +23,7 @@ _REMEDIES = {
     "FL-DATA-NOT-FINITE": "Remove or fill in the missing and infinite values before training.",
     "FL-DATA-EMPTY": "Give at least one example.",
     "FL-DATA-TOO-MANY": "Take part with a sample of the data, or in a task with a higher max_examples.",
+    "FL-DATA-COPIES": "In a task with noise, pass each record once. The task's `epochs` repeat the data.",
     "FL-DATA-LABELS": "Number the classes from 0, as the model's output counts them.",
     "FL-DATA-WEIGHTS": "Give each training example a weight of 0 or more. The holdout cannot have weights.",
     "FL-DATA-HOLDOUT": "Give the trainer a holdout: examples that it does not train on.",
@@ -52,6 +53,12 @@ class ModelError(LearningError):
     """The task's model cannot be used here."""
 
     code = "FL-MODEL-INVALID"
+
+
+class TFFModelError(ModelError):
+    """An object of TensorFlow Federated that neither a task nor `weights_of` takes. The remedy has the whole route."""
+
+    code = "FL-MODEL-KIND"
 
 
 class TrainerError(LearningError):

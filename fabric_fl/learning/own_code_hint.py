@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.learning.errors import ModelError
+from fabric_fl.learning.errors import ModelError, TFFModelError
 
 OWN_CODE_HINT = """\
 Or keep your own training code, which works with any model, loss and optimizer (see `fabric-fl docs own-code`):
@@ -20,6 +20,8 @@ def offering_own_code() -> Iterator[None]:
     """Add the hint to errors in the `with` block that a `ModelError` caused."""
     try:
         yield
+    except TFFModelError:
+        raise
     except FabricFLError as error:
         if _is_caused_by_model_error(error) and not error.remedy.endswith(OWN_CODE_HINT):
             add_hint(error, OWN_CODE_HINT)

@@ -84,8 +84,8 @@ def test_unsupported_keras_and_tff_objects_are_rejected_with_a_remedy(tf, tff):
     for fields, says, remedy in (
         ({"model": functional}, "holds no Keras architecture", "the function that returns"),
         ({"model": learning.algorithms.build_weighted_fed_avg(functional, learning.optimizers.build_sgdm())},
-         "bit for bit", "`server`"),
-        ({"model_aggregator": learning.robust_aggregator()}, "bit for bit", "`aggregation`"),
+         "bit for bit", "`server_optimizer`"),
+        ({"model_aggregator": learning.robust_aggregator()}, "bit for bit", "guard, aggregation"),
         ({"loss": keras.losses.BinaryCrossentropy(label_smoothing=0.1)}, "label_smoothing=0.1", "docs task-settings"),
         ({"loss": keras.losses.MeanSquaredError("sum")}, "reduction='sum'", "docs task-settings"),
         ({"loss": lambda y, p: y - p}, "carries no code", "binary_crossentropy"),
@@ -93,7 +93,7 @@ def test_unsupported_keras_and_tff_objects_are_rejected_with_a_remedy(tf, tff):
         ({"client_optimizer": learning.optimizers.build_adafactor(0.1)}, "Adafactor", "sgdm"),
         ({"client_optimizer": keras.optimizers.SGD(0.1, 0.9, nesterov=True)}, "nesterov=True", "docs task-settings"),
         ({"client_optimizer": keras.optimizers.SGD(schedule)}, "schedule", "numbers"),
-        ({"server_optimizer": learning.optimizers.build_adam(0.1)}, "differ from the optimizer adam", "fedadam"),
+        ({"server_optimizer": learning.optimizers.build_yogi(0.1)}, "differ from the optimizer yogi", "fedyogi"),
         ({"model": "keras"}, "a str cannot be the model", "model_fn"),
     ):  # fmt: skip
         with pytest.raises(ModelError, match=f"(?i){says}") as error:

@@ -45,10 +45,10 @@ def python(tmp_path_factory):
     """The Python of an environment without pip, in which uv has installed fabric-fl, and our command TensorFlow."""
     folder = tmp_path_factory.mktemp("uv")
     python = folder / "bin/python"
-    tools = [f"{name}=={version(name)}" for name in ("hypothesis", "pytest", "pytest-timeout", "pytest-xdist")]
+    tools = [f"{name}=={version(name)}" for name in ("hypothesis", "pytest", "pytest-timeout", "pytest-xdist", "scipy")]
     output_of(UV, "--no-config", "venv", "--python", sys.executable, folder)
     output_of(UV, "--no-config", "pip", "install", "--python", python, *tools, "--editable", ROOT)
-    output_of(python, *COMMAND)
+    output_of(python, *COMMAND, "ca")  # A network of Fabric enrols its members at a CA.
     yield python
     shutil.rmtree(folder)
 

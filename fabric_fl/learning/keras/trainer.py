@@ -224,11 +224,15 @@ class KerasTrainer(BaseTrainer):
 
 def compile_for_task(keras: Any, network: Any, task: TrainingTask, metrics: list[Any] | None = None) -> None:
     """Compile a model of Keras 2 or 3 with a task's loss, and a new optimizer with the task's settings."""
+    network.compile(keras_optimizer(keras, task), _make_keras_loss(task.loss, keras), metrics=metrics or None)
+
+
+def keras_optimizer(keras: Any, task: TrainingTask) -> Any:
+    """Return a new optimizer of Keras 2 or 3 with a task's settings."""
     _require_optimizer(task)
     name, fixed = OPTIMIZERS[task.optimizer]
     options = {**fixed, **settings_of(task.optimizer, task.settings)}
-    optimizer = getattr(keras.optimizers, name)(learning_rate=float(task.learning_rate), **options)
-    network.compile(optimizer=optimizer, loss=_make_keras_loss(task.loss, keras), metrics=metrics or None)
+    return getattr(keras.optimizers, name)(learning_rate=float(task.learning_rate), **options)
 
 
 def _require_optimizer(task: TrainingTask) -> None:

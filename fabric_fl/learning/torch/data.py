@@ -121,6 +121,12 @@ class TorchData:
             said = b"".join(tensor.detach().cpu().numpy().tobytes() for tensor in tensors_in(batch))
             yield np.frombuffer(said, np.uint8)[np.newaxis], np.zeros(1)
 
+    def each_example(self) -> Iterator[Any]:
+        """Yield the examples in order, as the data set returns them, or as (features, label)."""
+        if self._examples is None:
+            return (self._dataset[number] for number in range(len(self)))
+        return (example for x, y in self._examples.parts() for example in zip(x, y, strict=True))
+
     def only(self, chosen: np.ndarray[Any, np.dtype[np.bool_]]) -> TorchData:
         """Return the examples that a boolean mask selects, without reading a data set."""
         if self._examples is not None:

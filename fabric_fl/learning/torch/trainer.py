@@ -28,6 +28,7 @@ from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_ignored_st
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.start_check import StartCheck
+from fabric_fl.learning.privacy.example_counts import ExampleCounts
 from fabric_fl.learning.seeding import ConstantSeedCheck, seeded
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
@@ -176,6 +177,11 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         """Return the number of training examples, which a masked task needs before the first round."""
         self._read(task)
         return len(self._data)
+
+    def example_counts(self) -> ExampleCounts | None:
+        """Return how many of the examples are equal; None if they hold objects whose values are unknown."""
+        with seeded(0):  # A data set may change its examples at random.
+            return ExampleCounts.of_any(each for side in self._given_examples() for each in side.each_example())
 
     def train(self, task: TrainingTask, model: ModelBlob, seed: int) -> TrainResult:
         """Train from the given global model on the organisation's data, and return initial minus final weights.

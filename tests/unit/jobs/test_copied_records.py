@@ -1,0 +1,84 @@
+"""Copies of records in a task with noise, with numpy and with custom trainers."""
+
+import re
+from functools import partial
+from pathlib import Path
+
+import numpy as np
+import pytest
+from copied_data import CATEGORIES, COPIES, CopyChecks, X, Y, train_with_noise
+from network_in_memory import network_in_memory
+
+from fabric_fl.learning import DataError, NumpyTrainer, describe_mlp
+from fabric_fl.tasks.dp_calibration import calibrate_noise
+
+MODEL = describe_mlp([4, 2], "sparse_categorical_crossentropy")
+TILED = X[COPIES["tiled"]], Y[COPIES["tiled"]]
+
+
+@pytest.fixture
+def train(tmp_path):
+    return partial(train_with_noise, tmp_path, MODEL)
+
+
+class TestNumpy(CopyChecks):
+    pass
+
+
+def test_a_tiled_table_of_categories_is_refused(train):
+    with pytest.raises(DataError, match="has 300 examples"):
+        train((CATEGORIES[COPIES["tiled"]], TILED[1]))
+
+
+def test_altered_copies_get_a_warning(train):
+    (warning,) = train((TILED[0] + np.random.default_rng(0).normal(0, 0.01, (300, 4)), TILED[1]))
+
+    assert "has 300 examples, and has declared 60" in warning
+
+
+def test_a_few_equal_rows_and_a_separate_holdout_get_no_warning(train):
+    rows = np.arange(60) % 57
+
+    assert train((X[rows], Y[rows]), declared=(X[rows], Y[rows]), holdout=(X[60:], Y[60:])) == []
+
+
+def test_copies_train_in_a_task_without_noise(tmp_path):
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        network["North"].declare("care", (X[:60], Y[:60]))
+        network["North"].create_task("t", MODEL, purpose="care", rounds=1, epochs=5)
+
+        assert len(network["North"].train("t", TILED).history) == 1
+
+
+def test_a_custom_trainer_that_hides_its_examples_gets_one_warning_of_their_number(tmp_path):
+    class Custom:
+        adds_noise = True
+
+        def __init__(self):
+            inner = NumpyTrainer(TILED)
+            self.check, self.train, self.evaluate, self.close = inner.check, inner.train, inner.evaluate, inner.close
+
+    notices = []
+    with network_in_memory(tmp_path, notices, [Custom()], names=["North"]) as network:
+        network["North"].declare("care", (X[:60], Y[:60]), epsilon=3)
+        network["North"].create_task("t", MODEL, purpose="care", privacy={"epsilon": 3}, rounds=2)
+        network["North"].run("t")
+
+    (warning,) = (notice for notice in notices if notice.code == "FL-WARN-COPIES")
+    assert "has 300 examples, and has declared 60" in warning
+
+
+@pytest.mark.text
+def test_the_manual_finds_the_epsilon_of_five_copies(capsys):
+    page = (Path(__file__).parents[3] / "docs/reference/privacy-details.md").read_text()
+    program = re.search(r"### Copies of records.*?```python\n(.*?)```", page, re.DOTALL)[1]
+    noise = calibrate_noise("3", "0.00001", 1, 5, 6)
+    assert f"= {noise}," in program
+
+    exec(program, {})
+
+    # Thirty steps of a Gaussian mechanism, converted at the best whole order (Balle et al. 2020, theorem 21).
+    orders = np.arange(2, 9)
+    divergences = 30 * orders * 5**2 / (2 * float(noise) ** 2)
+    expected = min(divergences + np.log(1 - 1 / orders) - np.log(1e-5 * orders) / (orders - 1))
+    assert float(capsys.readouterr().out) == pytest.approx(expected, abs=0.01)

@@ -55,6 +55,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   │   └── SamePatientsError        the table may hold patients of another population
     │   ├── LearningUnavailableError     no TensorFlow Federated here
     │   ├── ModelError                   the task's model cannot be used
+    │   │   └── TFFModelError            a model of TensorFlow Federated needs another route
     │   ├── OptionError                  a trainer was given an option that it cannot use
     │   ├── TrainerError                 a method of the trainer returned what cannot be used
     │   └── TrainingError                training diverged

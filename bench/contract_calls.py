@@ -195,6 +195,9 @@ def _call_token_and_market_functions(call: Call, number: int, people: Sequence[s
     """Call each chaincode function that changes tokens, price lists, orders or offers, with valid dummy arguments."""
     one, two, three = people
     issue = {"request_id": f"i{number}", "to": one, "amount": 100}
+    call(three, "tokens:Issue", issue)
+    call(three, "tokens:Oppose", issue["request_id"])
+    call(three, "tokens:Retract", issue["request_id"])
     call(one, "tokens:Issue", issue)
     call(two, "tokens:Issue", issue)
     held = H("fl/entry/v1", f"token/issue/i{number}", "payment", one)

@@ -7,7 +7,7 @@ is checked as well.
 from fl_chaincode.args import MSP_ID, quote_safely
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.records import ACTIVE, CONSORTIUM, SUSPENDED, WITHDRAWN, Consortium, Dismissal, Participant
+from fl_chaincode.records import ACTIVE, CONSORTIUM, SUSPENDED, WITHDRAWN, Consortium, Dismissal, Outsider, Participant
 from fl_chaincode.state import KeyReader, Writer
 
 
@@ -27,15 +27,17 @@ def check_role(caller: Caller, role: str) -> None:
 
 def check_active(state: KeyReader, organisation: str) -> None:
     """Read an organisation's participant record, and reject it if it is unregistered, suspended or withdrawn."""
-    require_active(organisation, state.get(Participant, organisation))
+    require_active(state, organisation, state.get(Participant, organisation))
 
 
-def require_active(organisation: str, participant: Participant | None) -> None:
+def require_active(state: KeyReader, organisation: str, participant: Participant | None) -> None:
     """Reject an organisation whose participant record, already read, is missing or not active."""
     if participant is None:
         raise FLError("FL-PARTICIPANT-UNKNOWN", f"{organisation} is not registered")
     if participant.status != ACTIVE:
-        raise FLError("FL-PARTICIPANT-INACTIVE", f"{organisation} is {participant.status}")
+        is_outside = state.get(Outsider, organisation) is not None
+        cause = ", because the consortium is closed and no majority has added it" if is_outside else ""
+        raise FLError("FL-PARTICIPANT-INACTIVE", f"{organisation} is {participant.status}{cause}")
 
 
 def has_withdrawn(state: Writer, organisation: str) -> bool:
@@ -47,19 +49,29 @@ def has_withdrawn(state: Writer, organisation: str) -> bool:
 def check_owner(state: Writer, organisation: str) -> None:
     """Reject an organisation that may not spend its tokens, because it is unregistered or suspended.
 
-    One that has withdrawn or was dismissed may, unless a majority has suspended it too: it keeps what it earned, and
-    rounds in which it took part may still pay it.
+    One that has withdrawn, was dismissed or is outside a closed consortium may, unless a majority has suspended it too:
+    it keeps what it earned, and rounds in which it took part may still pay it.
     """
     participant = state.get(Participant, organisation)
-    if participant is None or (participant.status == SUSPENDED and not _is_only_dismissed(state, participant)):
-        require_active(organisation, participant)
+    if participant is None or (participant.status == SUSPENDED and not _keeps_tokens(state, participant)):
+        require_active(state, organisation, participant)
     elif is_frozen(state, participant):
         raise FLError("FL-TOKEN-FROZEN", f"{organisation} has withdrawn, but the consortium has frozen its tokens")
 
 
 def is_frozen(state: Writer, participant: Participant) -> bool:
     """Return whether a majority has frozen an organisation's tokens, by suspending it."""
-    return participant.suspended_by == CONSORTIUM and not _is_only_dismissed(state, participant)
+    return participant.suspended_by == CONSORTIUM and not _keeps_tokens(state, participant)
+
+
+def is_outsider(state: Writer, participant: Participant) -> bool:
+    """Return whether an organisation is suspended only because the consortium is closed."""
+    can_be = participant.suspended_by == CONSORTIUM and state.has_level(3)
+    return can_be and state.get(Outsider, participant.msp_id) is not None
+
+
+def _keeps_tokens(state: Writer, participant: Participant) -> bool:
+    return _is_only_dismissed(state, participant) or is_outsider(state, participant)
 
 
 def _is_only_dismissed(state: Writer, participant: Participant) -> bool:

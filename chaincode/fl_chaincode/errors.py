@@ -123,6 +123,8 @@ HELP: Mapping[str, str] = MappingProxyType(
         "FL-SCORE-UNOPENED": "Wait until the validators reveal their scores, or have a quorum of them vote to settle.",
         "FL-SETTLE-ORDER": "Settle the earlier round first: scores add up in the order of the rounds.",
         "FL-SCORE-UNUSED": "This task is not scored: attest without a score commitment.",
+        "FL-ISSUE-UNKNOWN": "Check the request_id; records:Page lists the proposals, which have the kind token/issue.",
+        "FL-ISSUE-FINAL": "Issued tokens cannot be destroyed. Their owner can transfer them.",
         "FL-TOKEN-INPUT": "Name only unspent token entries of the paying organisation; tokens:Entries lists them.",
         "FL-TOKEN-FROZEN": "A majority of the consortium releases the tokens by voting to reinstate their owner.",
         "FL-TOKEN-FUNDS": "The named entries do not cover the amount: name more of them.",

@@ -12,9 +12,10 @@ ACTIVE, SUSPENDED, WITHDRAWN = "active", "suspended", "withdrawn"
 ORGANISATION, CONSORTIUM = "organisation", "consortium"  # who has suspended a participant
 ADD, REMOVE, SUSPEND, REINSTATE, CANCEL = "add", "remove", "suspend", "reinstate", "cancel"
 ADMIT, DISMISS, ORDERERS = "admit", "dismiss", "orderers"
+CLOSE_CONSORTIUM = "close"  # The subject of this motion is always `CONSORTIUM`.
 ON_THE_CHANNEL = (ADMIT, DISMISS, ORDERERS)
 """Motions that change the channel, and so also need administrators' signatures on a configuration update."""
-MOTIONS = (ADD, REMOVE, SUSPEND, REINSTATE, CANCEL, *ON_THE_CHANNEL)
+MOTIONS = (ADD, REMOVE, SUSPEND, REINSTATE, CANCEL, *ON_THE_CHANNEL, CLOSE_CONSORTIUM)
 _MAX_ID_STEM = 56  # characters of a motion's usual request_id, before its number
 
 
@@ -57,13 +58,15 @@ class Consortium(Record):
 class Motion(Record):
     """``motion/<request_id>``: a proposal to the consortium and its votes; it takes effect once a majority is for it.
 
-    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss|orderers","subject","votes":[msp],
+    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss|orderers|close","subject","votes":[msp],
     "carried":bool}``, and ``"against":[msp]`` if a member opposes it.
 
     `subject` is an organisation, or for ``cancel`` a task. A motion to admit an organisation to the channel, to dismiss
     it, or to change its orderers may have two more fields. `attachment` holds details such as the organisation's
     request to join. `signatures` holds the administrators' signatures on the channel configuration update, by MSP ID. A
     motion to admit a guest, an organisation without its own peer, also has `operator`: the member whose peer it uses.
+    A motion to ``close`` has the subject ``consortium``, and its `attachment` names the organisations that lose their
+    rights, separated by spaces.
     """
 
     PREFIX = "motion"
@@ -79,6 +82,11 @@ class Motion(Record):
     attachment: str | None = None
     signatures: Mapping[str, str] | None = None
     operator: str | None = None
+
+    @property
+    def outsiders(self) -> tuple[str, ...]:
+        """The registered organisations whose rights end if this motion closes the consortium."""
+        return tuple((self.attachment or "").split()) if self.kind == CLOSE_CONSORTIUM else ()
 
     def is_open(self, members: Consortium) -> bool:
         """Return whether the members still have to decide this motion: it has a vote, and is not yet in effect."""
@@ -154,6 +162,28 @@ class Dismissal(Record):
     """
 
     PREFIX = "dismissal"
+    KEY = ("msp_id",)
+
+    msp_id: str
+
+
+@dataclass(frozen=True)
+class Closure(Record):
+    """``closure``: marks a consortium that has voted to be closed, and names that motion: ``{"request_id"}``."""
+
+    PREFIX = "closure"
+
+    request_id: str
+
+
+@dataclass(frozen=True)
+class Outsider(Record):
+    """``outsider/<msp>``: marks an organisation that is suspended only as the consortium is closed: ``{"msp_id"}``.
+
+    It may still dispose of its tokens. A motion to add or to reinstate it makes it active.
+    """
+
+    PREFIX = "outsider"
     KEY = ("msp_id",)
 
     msp_id: str

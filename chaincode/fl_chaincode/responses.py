@@ -218,6 +218,7 @@ class Action(TypedDict):
     q: NotRequired[int]
     request_id: NotRequired[str]
     subject: NotRequired[str]
+    outsiders: NotRequired[tuple[str, ...]]
     absent: NotRequired[list[str]]
     to: NotRequired[str]
     amount: NotRequired[int]
@@ -231,10 +232,10 @@ class Action(TypedDict):
 class TaskStatus(TypedDict):
     """The response of tasks:Status: a task's current state and round, and the calls that are due from the caller.
 
-    `votes` lists the voters by kind of vote and then attempt. `reveals` and `attestations` are by organisation. `model`
-    is the newest committed model, as models:Latest returns it. `absent` are the trainers that have not joined yet, if
-    the task requires joining. `exchange` is present only while a linked analysis's round is open, and `renewal` only
-    while a repeated analysis waits to start.
+    `votes` lists the voters by kind of vote and then attempt, of which it has only the current one. `reveals` and
+    `attestations` are by organisation. `model` is the newest committed model, as models:Latest returns it. `absent` are
+    the trainers that have not joined yet, if the task requires joining. `exchange` is present only while a linked
+    analysis's round is open, and `renewal` only while a repeated analysis waits to start.
     """
 
     task: Task

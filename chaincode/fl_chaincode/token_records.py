@@ -52,6 +52,22 @@ class Issue(Record):
     votes: tuple[str, ...]
     issued: bool
 
+    @property
+    def is_open(self) -> bool:
+        """Whether the members still have to decide this proposal: it has a vote, and the tokens are not issued."""
+        return bool(self.votes) and not self.issued
+
+
+@dataclass(frozen=True)
+class Objection(Record):
+    """``token/objection/<request_id>/<msp>``: a member's vote against an `Issue`: ``{"request_id","organisation"}``."""
+
+    PREFIX = "token/objection"
+    KEY = ("request_id", "organisation")
+
+    request_id: str
+    organisation: str
+
 
 @dataclass(frozen=True)
 class Supply(Record):

@@ -50,7 +50,9 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
         "chain": tips(profile, network.name),
         "definition": _query_chaincode_definition(network, chaincode),
         "task": read("tasks:Read", task),
+        "participants": read("participants:List"),
         "rounds": rounds,
+        "updates": {str(round_["number"]): read("updates:List", task, str(round_["number"])) for round_ in rounds},
         "attestations": {
             str(round_["number"]): read("attestations:List", task, str(round_["number"])) for round_ in rounds
         },

@@ -13,7 +13,7 @@ from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.ledger.display_names import called, organisations
-from fl_chaincode.member_records import ADD, CANCEL, MOTIONS, ON_THE_CHANNEL
+from fl_chaincode.member_records import ADD, CANCEL, CLOSE_CONSORTIUM, CONSORTIUM, MOTIONS, ON_THE_CHANNEL, Motion
 
 _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
 """Motions that need only votes. The others also need signatures, which `agree` and `dismiss` provide."""
@@ -48,31 +48,42 @@ def init(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def show(profile: Path, out: Output) -> None:
-    """Show the members and their majority."""
+    """Show the members, their majority, and whether the consortium is closed."""
     with open_session(profile, is_tolerant=True) as session:
         record = session.ledger.consortium()
+        is_closed = session.ledger.is_closed()
     rows = [(with_names(called(msp_id)),) for msp_id in record.organisations]
-    out.table((f"MEMBERS ({record.majority} are a majority)",), rows, record.to_json())
+    closed = "; the consortium is closed" if is_closed else ""
+    value = record.to_json() | ({"closed": True} if is_closed else {})
+    out.table((f"MEMBERS ({record.majority} are a majority{closed})",), rows, value)
 
 
 @consortium.command()
 @click.argument("kind", type=click.Choice(_BY_VOTES))
-@click.argument("subject")
+@click.argument("subject", required=False)
 @click.option("--request-id", help="ID of the motion; default: the open motion on the same subject, or a new one.")
 @click.option("--no", is_flag=True, help="Vote against an open motion. You are not asked about it again.")
 @with_profile
 @with_output
-def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Path, out: Output) -> None:
-    """Vote to add or remove a member, to suspend or reinstate a participant, or to cancel a task.
+def vote(kind: str, subject: str | None, request_id: str | None, no: bool, profile: Path, out: Output) -> None:
+    """Vote to add, remove, suspend or reinstate an organisation, to cancel a task, or to close the consortium.
 
     SUBJECT is an organisation's name or MSP ID, or a task's ID; a new member needs its MSP ID. The motion takes effect
     as soon as a majority has voted for it.
+
+    `close` needs no SUBJECT, and cannot be undone. Organisations that are no members then have no rights until a
+    majority adds or reinstates them, also if they have registered before.
     """
     from fabric_fl.workspace import actions
 
+    if kind == CLOSE_CONSORTIUM and subject not in (None, CONSORTIUM):
+        raise click.UsageError("`close` takes no SUBJECT. To end a task, vote to `cancel` it.")
+    if subject is None and kind != CLOSE_CONSORTIUM:
+        raise click.UsageError("Missing argument 'SUBJECT'.")
+    subject = CONSORTIUM if subject is None else subject
     with open_session(profile) as session:
         # ADD takes only an MSP ID, because a member could register the newcomer's MSP ID as its own name.
-        if kind not in (ADD, CANCEL):
+        if kind not in (ADD, CANCEL, CLOSE_CONSORTIUM):
             subject = session.msp_id_of(subject)
         if not no:
             warn_of_lost_majority(session.ledger, kind, subject)
@@ -85,11 +96,11 @@ def vote(kind: str, subject: str, request_id: str | None, no: bool, profile: Pat
 @with_profile
 @with_output
 def retract(request_id: str, profile: Path, out: Output) -> None:
-    """Withdraw your vote on a motion that has not been carried yet."""
+    """Withdraw your vote on a motion, or on new tokens, before a majority has decided."""
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.retract(session.ledger, request_id)
+        done = actions.retract(session.ledger, session.msp_id, request_id)
     out.text(done.message, done.record.to_json())
 
 
@@ -102,7 +113,7 @@ def motions(profile: Path, out: Output) -> None:
         listed = session.ledger.motions()
     rows = [
         (
-            *(motion.request_id, motion.kind, motion.subject if motion.kind == CANCEL else called(motion.subject)),
+            *(motion.request_id, motion.kind, _subject_of(motion)),
             *(organisations(motion.votes), "carried" if motion.carried else "open"),
             organisations(motion.against or ()),
         )
@@ -111,6 +122,12 @@ def motions(profile: Path, out: Output) -> None:
     out.table(
         ("REQUEST", "KIND", "SUBJECT", "VOTES", "STATUS", "AGAINST"), rows, [motion.to_json() for motion in listed]
     )
+
+
+def _subject_of(motion: Motion) -> str:
+    if motion.kind == CLOSE_CONSORTIUM:
+        return motion.subject + (", without " + organisations(motion.outsiders) if motion.outsiders else "")
+    return motion.subject if motion.kind == CANCEL else called(motion.subject)
 
 
 for _command in consortium_members.COMMANDS:

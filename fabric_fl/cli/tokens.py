@@ -65,14 +65,18 @@ def balance(organisation: str | None, profile: Path, out: Output) -> None:
 @click.option(
     "--request-id", required=True, help="ID of this issue. All organisations that agree to it must pass the same one."
 )
+@click.option("--no", is_flag=True, help="Vote against an open request. You are not asked about it again.")
 @with_profile
 @with_output
-def issue(to: str, amount: int, request_id: str, profile: Path, out: Output) -> None:
-    """Agree to issue AMOUNT tokens to TO; a majority of the consortium must agree."""
+def issue(to: str, amount: int, request_id: str, no: bool, profile: Path, out: Output) -> None:
+    """Agree to issue AMOUNT tokens to TO; a majority of the consortium must agree.
+
+    Until then, `consortium retract` withdraws your vote.
+    """
     from fabric_fl.workspace import actions
 
     with open_session(profile) as session:
-        done = actions.issue(session.ledger, session.msp_id_of(to), amount, request_id)
+        done = actions.issue(session.ledger, session.msp_id_of(to), amount, request_id, against=no)
     out.text(done.message, done.record.to_json())
 
 

@@ -8,9 +8,10 @@ from dataclasses import replace
 from weakref import WeakValueDictionary
 
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.display_names import distinct
+from fabric_fl.ledger.display_names import distinct, named
 from fabric_fl.notices import Notice
 from fabric_fl.reporting.problems import Evidence, TaskProblem, is_explained, task_problems
+from fabric_fl.reporting.problems.examples import weight_cap_note
 from fabric_fl.tasks.taskgroup import name_of
 from fl_chaincode.records import Head, Task
 
@@ -35,10 +36,13 @@ class ProblemWatch:
         self._reported: set[tuple[str, ...]] = set()
         self._commands: set[tuple[tuple[str, ...], str]] = set()  # A member's second problem does not repeat one.
         self._is_examined = True
+        self._has_noted_cap = False
         self._lock = threading.Lock()
 
     def notices(self, ledger: FLLedger, head: Head, me: str) -> list[Notice]:
         """Return a notice to the organisation `me` for each problem that no earlier call has returned.
+
+        One further note says when the cap on weights first takes effect.
 
         The ledger is read only if `head`, the task's progress, shows a new model or newly settled scores.
         """
@@ -52,6 +56,10 @@ class ProblemWatch:
             new = [problem for problem in new if not is_explained(problem, (kind for kind, *_ in self._reported))]
             fresh = [each.without_command() if (each.members, each.command) in self._commands else each for each in new]
             notices = list(self._written(fresh, ledger, me)) if new else []
+            if not self._has_noted_cap and (note := weight_cap_note(self._evidence)):
+                text = f"{name_of(self._evidence.task)}: {named(note, _names(ledger), ids=False)}"
+                notices.append(Notice("FL-NOTE-WEIGHT-CAP", text))
+                self._has_noted_cap = True
             self._commands.update((each.members, each.command) for each in new if each.members)
             self._reported.update(problem.key for problem in new)
             self._is_examined = True  # Only now, because reading the names can fail.
@@ -64,11 +72,15 @@ class ProblemWatch:
             self._is_examined = False
 
     def _written(self, problems: list[TaskProblem], ledger: FLLedger, me: str) -> Iterator[Notice]:
-        names = distinct({member.msp_id: member.name for member in ledger.participants()})
+        names = _names(ledger)
         for problem in problems:
             whose = ", about your organisation" if me in problem.members and not self._is_shared else ""
             text = f"{name_of(self._evidence.task)}{whose}: {_brief(problem).with_names(names, ids=False)}"
             yield Notice(f"FL-WARN-{problem.kind.upper()}", text)
+
+
+def _names(ledger: FLLedger) -> dict[str, str]:
+    return distinct({member.msp_id: member.name for member in ledger.participants()})
 
 
 def _brief(problem: TaskProblem) -> TaskProblem:

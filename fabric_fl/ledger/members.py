@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from itertools import chain, count
 from typing import Any
 
 from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
-from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, parsed
+from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, needing_upgrade, parsed
 from fl_chaincode.member_records import usual_request_id
 from fl_chaincode.records import (
     ACTIVE,
     ADD,
     CANCEL,
+    CLOSE_CONSORTIUM,
     CONSORTIUM,
     DISMISS,
     REINSTATE,
@@ -21,11 +23,13 @@ from fl_chaincode.records import (
     WITHDRAWN,
     Budget,
     Charge,
+    Closure,
     Consortium,
     Declaration,
     Declared,
     Dismissal,
     Motion,
+    Outsider,
     Participant,
     StoreAddress,
 )
@@ -59,7 +63,7 @@ class MemberCalls(ContractCalls):
             kind: "add" or "remove" to give or take away an organisation's vote in the consortium, and with it its
                 access to the members' stores; "suspend" or "reinstate" for its participation in tasks; "admit" or
                 "dismiss" for its membership of the Fabric channel; "orderers" to change its orderers; "cancel" to
-                cancel a task.
+                cancel a task. To close the consortium, call `vote_to_close`.
             subject: The organisation's MSP ID, or the task's ID.
             attachment: Further details of the organisation to admit or dismiss, such as its join request. All voters
                 must give the same text.
@@ -70,6 +74,27 @@ class MemberCalls(ContractCalls):
         optional = {"attachment": attachment, "signature": signature, "operator": operator}
         order |= {name: text for name, text in optional.items() if text is not None}
         return self._write(Motion, "consortium:Vote", order)
+
+    def vote_to_close(self, request_id: str | None = None) -> Motion:
+        """Vote to close the consortium for good, so that only a majority gives an organisation rights.
+
+        A new motion names the present `outsiders`, whose rights end when it is carried.
+
+        Args:
+            request_id: The motion's ID. By default, that of an open motion that names the same outsiders, or a new one.
+        """
+        name = request_id or self.request_for(CLOSE_CONSORTIUM, CONSORTIUM)
+        stored = next((motion for motion in self.motions() if motion.request_id == name), None)
+        attachment = stored.attachment if stored else " ".join(self.outsiders()) or None
+        # A caller's invalid ID would get the same code as a kind of motion that the contract does not know.
+        with nullcontext() if request_id else needing_upgrade(Unknown.VALUE, "cannot close a consortium"):
+            return self.vote_on_motion(name, CLOSE_CONSORTIUM, CONSORTIUM, attachment=attachment)
+
+    def outsiders(self) -> tuple[str, ...]:
+        """Return the MSP IDs of the organisations that are no `members`, but are active or can reinstate themselves."""
+        members = self.members()
+        others = (each for each in self.participants() if each.msp_id not in members)
+        return tuple(each.msp_id for each in others if each.status != WITHDRAWN and each.suspended_by != CONSORTIUM)
 
     def request_for(self, kind: str, subject: str) -> str:
         """Return the motion ID to use when voting for a governance action, so that all members vote on one motion.
@@ -84,6 +109,9 @@ class MemberCalls(ContractCalls):
         motions = {motion.request_id: motion for motion in self.motions()}
         same = [motion for motion in motions.values() if (motion.kind, motion.subject) == (kind, subject)]
         same = [motion for motion in same if kind != DISMISS or motion.attachment is None]
+        if kind == CLOSE_CONSORTIUM:  # A vote without an ID must not end the rights of a guest that a motion names.
+            outsiders = self.outsiders()
+            same = [motion for motion in same if motion.carried or motion.outsiders == outsiders]
         still_open = [motion for motion in same if not motion.carried]
         if still_open:
             return min(still_open, key=lambda motion: (-len({*motion.votes} - {subject}), motion.request_id)).request_id
@@ -108,19 +136,30 @@ class MemberCalls(ContractCalls):
             return self._has_frozen_tokens(subject)
         if kind == REINSTATE:
             return self.participant(subject).suspended_by is None
-        return kind == CANCEL or self.participant(subject).status != ACTIVE
+        return kind in (CANCEL, CLOSE_CONSORTIUM) or self.participant(subject).status != ACTIVE
 
     def _has_frozen_tokens(self, msp_id: str) -> bool:
         """Return whether a majority has suspended a registered organisation, and not reinstated it since."""
         if self.participant(msp_id).suspended_by != CONSORTIUM:
             return False
+        return not (self._has_record(Dismissal.key_of(msp_id)) or self.is_shut_out(msp_id))
+
+    def is_shut_out(self, msp_id: str) -> bool:
+        """Return whether an organisation is suspended only because the consortium is closed."""
+        return self._has_record(Outsider.key_of(msp_id))
+
+    def is_closed(self) -> bool:
+        """Return whether the consortium has voted to be closed."""
+        return self._has_record(Closure.key_of())
+
+    def _has_record(self, key: str) -> bool:
         try:
-            self._evaluate("records:Read", Dismissal.key_of(msp_id))
+            self._evaluate("records:Read", key)
         except LedgerRefused as refusal:
             if refusal.code != "FL-RECORD-UNKNOWN":
                 raise
-            return True
-        return False
+            return False
+        return True
 
     def retract_vote(self, request_id: str) -> Motion:
         """Take back the vote for or against a motion that is not carried yet."""

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
 from copy import copy
 from functools import partial
 from numbers import Integral
@@ -18,7 +19,7 @@ from typing import Any, Protocol, Self, TypeVar
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.conflicts import LostConflicts, WriteFinder
 from fabric_fl.ledger.newer_fields import without_newer_fields
-from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
+from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown, is_too_old
 from fabric_fl.ledger.unknown_outcome import advising
 from fl_chaincode import canonical
 from fl_chaincode.codec import Record
@@ -67,6 +68,18 @@ class LedgerRefused(FabricFLError):  # noqa: N818 -- what happened; nothing is w
 
     def __init__(self, code: str, message: str, *, remedy: str | None = None) -> None:
         super().__init__(message, code=code, remedy=remedy or remedy_of(code, message))
+
+
+@contextmanager
+def needing_upgrade(unknown: Unknown, lack: str) -> Iterator[None]:
+    """Give the rejection of a valid call by an older contract a remedy, which says what that contract lacks."""
+    try:
+        yield
+    except LedgerRefused as refusal:
+        if not is_too_old(refusal, unknown):
+            raise
+        remedy = f"The contract is older than this program, and {lack}: upgrade the contract."
+        raise LedgerRefused(refusal.code, refusal.message, remedy=remedy) from None
 
 
 class LedgerFormatError(FabricFLError):

@@ -27,10 +27,11 @@ def organisation_id(ledger: FLLedger, given: str, *, unregistered: bool = False)
     """
     participants = ledger.participants()
     is_name = any(folded(each.name) == folded(given) for each in participants)
-    if MSP_ID.fullmatch(given) and (given in member_ids(ledger) if is_name else unregistered):
+    members = member_ids(ledger) if is_name else ()
+    if MSP_ID.fullmatch(given) and (given in members if is_name else unregistered):
         return given
     try:
-        return msp_id_of(given, participants, "organisation")
+        return msp_id_of(given, participants, "organisation", members)
     except TaskFileError as error:
         raise UnknownNameError(error.message, remedy=error.remedy) from None
 

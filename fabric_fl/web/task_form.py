@@ -7,7 +7,7 @@ import io
 import json
 import zipfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from typing import Any
 
 import yaml
@@ -30,6 +30,7 @@ from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, NO_DEADLINE, RECOMMENDED_SCORING, default_min_updates
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
+from fl_chaincode.args import MAX_LIST
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Value, is_required
 from fl_chaincode.errors import FLError
@@ -234,11 +235,16 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
     ledger = mirrored_ledger(snapshot, caller)
     entries = ledger.entries(caller.msp_id) if isinstance(budget, int) and budget > 0 else ()
     inputs = entries_covering(entries, budget) if isinstance(budget, int) else ()
+    tried = dict(spec)
+    if len(inputs) > MAX_LIST:  # The real call merges entries first, so try a budget that needs no more than one call.
+        inputs = inputs[:MAX_LIST]
+        tried["budget"] = len(inputs) if existing is None else budget
     try:
         record = None if existing is None else Task.decode(existing)
-        arguments = [canonical.encode(dict(with_newest_versions(spec, record))).decode()]
+        arguments = [canonical.encode(dict(with_newest_versions(tried, record))).decode()]
         arguments += [canonical.encode({"inputs": list(inputs)}).decode()] if inputs else []
         task = Task.decode(MirrorContract(snapshot, caller).evaluate("tasks:Create", *arguments))
+        task = replace(task, budget=spec["budget"])
         _, checks = checked_draft(ledger, caller.msp_id, TaskDraft(dict(spec), b""))
         if existing is None:
             optimizer, noise = str(spec["training"]["optimizer"]), spec.get("privacy") is not None

@@ -120,10 +120,14 @@ class Scenario:
         return [self.call(voter, "consortium:Vote", order) for voter in active[: len(members) // 2 + 1]][-1]
 
     def leave_traces_of_trouble(self) -> None:
-        """Leave the records that no task writes: a tally, an often changed profile, and a dismissal."""
+        """Leave the records that no task writes: a tally, a changed profile, an objection, a dismissal, an outsider."""
+        self.call(ORG1, "tokens:Issue", {"request_id": "opposed", "to": ORG1, "amount": 1})
+        self.call(ORG2, "tokens:Oppose", "opposed")
         for number in range(6):
             self.call(ORG2, "participants:Update", {"description": f"change {number}"})
         self.carry("dismiss", "StrangerMSP", "dismissal")
+        self.carry("close", "consortium", "closing")
+        self.call("ShopMSP", "participants:Register", {"name": "Shop"})
 
     # Tasks and money
 

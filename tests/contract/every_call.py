@@ -82,6 +82,9 @@ def a_cross_industry_task(market: Market) -> None:
 
 
 def deals(market: Market) -> None:
+    market.call(ORG1, "tokens:Issue", {"request_id": "mistake", "to": ORG2, "amount": 90_000})
+    market.call(ORG2, "tokens:Oppose", "mistake")
+    market.call(ORG1, "tokens:Retract", "mistake")
     order = {"request_id": "pay", "inputs": market.entries(ORG1), "to": ORG2, "amount": 5}
     market.call(ORG1, "tokens:Transfer", order)
     market.call(ORG1, "tokens:Approve", {"request_id": "a", "spender": ORG2, "expected": 0, "amount": 9})

@@ -39,6 +39,10 @@ def _money(records: Records, model: Model) -> None:
         (allowance["owner"], allowance["spender"]): allowance["amount"] for allowance in records["token/allowance"]
     } == model.allowed
     assert sum(supply["supply"] for supply in records["token/supply"]) == model.supply
+    assert {issue["request_id"]: set(issue["votes"]) for issue in records["token/issue"]} == {
+        request: issue["votes"] for request, issue in model.issues.items()
+    }
+    assert {(each["request_id"], each["organisation"]) for each in records["token/objection"]} == model.objections
 
 
 def _organisations(records: Records, model: Model) -> None:
@@ -53,6 +57,8 @@ def _organisations(records: Records, model: Model) -> None:
     assert {tuple(consortium["organisations"]) for consortium in records["consortium"]} == {
         tuple(sorted(model.members))
     }
+    assert bool(records["closure"]) == model.is_closed
+    assert {outsider["msp_id"] for outsider in records["outsider"]} == model.outsiders
     assert {store["msp_id"]: [*store["former"], store["url"]] for store in records["store"]} == model.stores
     motions = {
         key: (*motion["what"], sorted(motion["votes"]), motion["carried"], motion["signatures"])

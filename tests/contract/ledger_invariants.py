@@ -16,6 +16,7 @@ DECODED = functools.lru_cache(maxsize=8192)(json.loads)
 HELD = ("token/entry/", "token/escrow/", "token/lock/")
 ENDS = {"waiting": -1, "open": 0, "sealed": 1, "disputed": 1, "committed": 2, "aborted": 2}
 DEALS = {"placed": 0, "open": 0, "taken": 1, "settled": 2, "refunded": 2, "withdrawn": 2, "cancelled": 2}
+DELETED = ("token/entry/", "token/lock/", "token/objection/", "dismissal/", "outsider/", "tally/")
 UNCHANGEABLE = ("task", "model", "settlement", "update", "reveal", "opening", "join")
 
 
@@ -125,7 +126,7 @@ def owed_by(change: Change, cause: str) -> list[tuple[str, int]]:
 def states_only_move_forward(change: Change) -> None:
     for key, data in change.writes.items():
         if data is None:
-            assert key.startswith(("token/entry/", "token/lock/", "dismissal/", "tally/")), f"{key} is gone"
+            assert key.startswith(DELETED), f"{key} is gone"
             continue
         before, after = change.old(key), change.new(key)
         for rank in (rank for kind, rank in RANKS.items() if key.startswith(kind)):
@@ -152,7 +153,7 @@ RANKS: dict[str, Callable[[Any], tuple[Any, ...]]] = {
     "privacy/": lambda record: (*record["spent"],),
     "round/": lambda record: (record["attempt"], ENDS[record["status"]]),
     "standing/": lambda record: (record["mean"], record["doubt"]),
-    "token/issue/": lambda record: (record["issued"], len(record["votes"])),
+    "token/issue/": lambda record: (record["issued"],),
     "token/supply": lambda record: (record["supply"],),
 }
 

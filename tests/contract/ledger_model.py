@@ -24,6 +24,7 @@ class Model(Members, Rounds, Pay, Budgets):
         Rounds.__init__(self)
         Budgets.__init__(self)
         self.issues: dict[str, dict[str, Any]] = {}
+        self.objections: set[tuple[str, str]] = set()  # the request, and who is against it
         self.supply = 0
         self.coins: dict[str, tuple[str, int]] = {}  # by the entry's id, which the walk tells
         self.done: dict[tuple[str, str, str], Any] = {}  # what a request_id stands for
@@ -78,11 +79,25 @@ class Model(Members, Rounds, Pay, Budgets):
             return
         require(order["to"] in self.status)
         votes = issue["votes"] | {who}
+        self.objections.discard((order["request_id"], who))
         self.issues[order["request_id"]] = {"what": what, "votes": votes, "done": self.majority(votes)}
         self.wrote = True
         if self.majority(votes):
             self.supply += order["amount"]
             self.give(*what)
+
+    def tokens_retract(self, who: str, request: str) -> None:
+        require(self.active(who) and request in self.issues and not self.issues[request]["done"])
+        self.wrote = who in self.issues[request]["votes"] or (request, who) in self.objections
+        self.issues[request]["votes"] -= {who}
+        self.objections.discard((request, who))
+
+    def tokens_oppose(self, who: str, request: str) -> None:
+        require(who in self.members)
+        is_new = (request, who) not in self.objections
+        self.tokens_retract(who, request)
+        self.objections.add((request, who))
+        self.wrote = is_new
 
     def tokens_transfer(self, who: str, order: dict[str, Any]) -> None:
         require(self.owner(who))

@@ -29,6 +29,8 @@ class Members:
         self.status: dict[str, tuple[str, str | None]] = {}  # and who suspended it
         self.profiles: dict[str, dict[str, str]] = {}
         self.only_dismissed: set[str] = set()
+        self.is_closed = False
+        self.outsiders: set[str] = set()  # suspended only because the consortium is closed
         self.returns: Counter[str] = Counter()  # how often each has ended its own suspension
         self.stores: dict[str, list[str]] = {}  # the present address last
         self.motions: dict[str, dict[str, Any]] = {}
@@ -41,7 +43,7 @@ class Members:
         return who in self.status and self.status[who][1] != "organisation" and not self.frozen(who)
 
     def frozen(self, who: str) -> bool:
-        return self.status[who][1] == "consortium" and who not in self.only_dismissed
+        return self.status[who][1] == "consortium" and who not in self.only_dismissed | self.outsiders
 
     def living(self, who: str) -> bool:
         return who in self.status and self.status[who][0] != WITHDRAWN
@@ -62,7 +64,15 @@ class Members:
     def participants_register(self, who: str, profile: dict[str, str]) -> None:
         kept = {"contact": self.profiles.get(who, {}).get("contact", "")}
         self.set_profile(who, {"description": "", **kept} | profile)
-        self.status.setdefault(who, (ACTIVE, None))
+        if who not in self.status:
+            self.status[who] = (ACTIVE, None)
+            if self.is_closed and who not in self.members:
+                self.shut_out(who)
+
+    def shut_out(self, who: str) -> None:
+        if self.living(who) and self.status[who][1] != "consortium":
+            self.set_status(who, SUSPENDED, "consortium")
+            self.outsiders.add(who)
 
     def participants_update(self, who: str, change: dict[str, str]) -> None:
         require(self.living(who))
@@ -87,6 +97,7 @@ class Members:
     def participants_withdraw(self, who: str) -> None:
         require(who in self.status)
         self.set_status(who, WITHDRAWN, "consortium" if self.frozen(who) else None)
+        self.outsiders.discard(who)
 
     # The consortium
 
@@ -144,11 +155,15 @@ class Members:
 
     def carry(self: Model, kind: str, subject: str) -> None:
         if kind == "add":
-            require(subject not in self.members and self.active(subject))
+            require(subject not in self.members and (self.active(subject) or subject in self.outsiders))
+            if subject in self.outsiders:
+                self.carry("reinstate", subject)
             self.members.add(subject)
         elif kind == "remove":
             require(subject in self.members and len(self.members) > 2)
             self.members.remove(subject)
+            if self.is_closed:
+                self.shut_out(subject)
         elif kind == "suspend":
             require(subject in self.status and not self.frozen(subject))
             self.set_status(subject, SUSPENDED if self.living(subject) else WITHDRAWN, "consortium")
@@ -166,6 +181,10 @@ class Members:
                 self.set_status(subject, SUSPENDED, "consortium")
         elif kind == "cancel":
             self.end_by_force(subject)
+        elif kind == "close":
+            self.is_closed = True
+        if kind in ("suspend", "reinstate", "dismiss"):
+            self.outsiders.discard(subject)
 
     # Declarations of data
 

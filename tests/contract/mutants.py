@@ -43,6 +43,7 @@ TOKENS = (
         "frozenset((*votes, caller.msp_id))",
         "(*votes, *[caller.msp_id] * 2)",
     ),
+    Mutant("a retracted vote for an issue stays", "economy.tokens", "if other != voter)", "if other)"),
     Mutant(
         "a repeated transfer pays again",
         "economy.tokens",
@@ -89,6 +90,7 @@ MEMBERS = (
     Mutant(
         "the suspended go on", "access", "if participant.status != ACTIVE:", 'if participant.status == "withdrawn":'
     ),
+    dropped("a member that is removed keeps its rights", "governance.motions", "consortium.is_closed(state)"),
     dropped("no certificate needs a role", "access", "role not in caller.roles"),
     Mutant(
         "whoever was suspended by all reinstates himself",

@@ -452,6 +452,8 @@ CALLS = {
     "FL-SCORE-UNOPENED": unopened,
     "FL-SETTLE-ORDER": settled_out_of_order,
     "FL-SCORE-UNUSED": not_scored,
+    "FL-ISSUE-UNKNOWN": lambda: (market(), ORG1, "tokens:Retract", "second"),
+    "FL-ISSUE-FINAL": lambda: (market(), ORG1, "tokens:Retract", "first"),
     "FL-TOKEN-INPUT": lambda: (Scenario(), ORG1, "tokens:Transfer", order([H("x")])),
     "FL-TOKEN-FROZEN": frozen_after_withdrawal,
     "FL-TOKEN-FUNDS": not_enough_funds,

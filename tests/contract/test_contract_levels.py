@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger as Clients
 from fabric_fl.workspace import actions
-from fl_chaincode import dispatch
+from fl_chaincode import FLError, dispatch
 from fl_chaincode.canonical import H
 from fl_chaincode.levels import NEWEST_LEVEL, signed_level
 from fl_chaincode.memory import MemoryLedger, Transaction
@@ -73,7 +74,8 @@ def test_a_call_that_differs_from_an_earlier_level_shows_a_higher_one_in_the_rea
 
         def call(self, who, function, *arguments):
             before = self.ledger.state()
-            dispatch(before, caller(who), function, [*map(argument, arguments)], self.organisations, level=level)
+            with suppress(FLError):  # An earlier level rejects what a later one has added.
+                dispatch(before, caller(who), function, [*map(argument, arguments)], self.organisations, level=level)
             answer = super().call(who, function, *arguments)
             now = self.last.state
             assert signed_level(before.reads) <= level
@@ -85,6 +87,7 @@ def test_a_call_that_differs_from_an_earlier_level_shows_a_higher_one_in_the_rea
     market = Compared(4)
     call_everything(market)
     market.call(ORG1, "consortium:Vote", motion("remove", ORG3, "out"))
+    market.call(ORG1, "consortium:Vote", motion("close", "consortium", "closing"))
     assert market.differing > (0 if level else 5)
 
 
@@ -467,3 +470,21 @@ def test_thirty_trainers_that_join_at_once_send_fewer_than_sixty_joins_and_open_
 
 def test_below_level_2_a_block_holds_one_valid_join():
     assert joins_sent(THIRTY, 1, is_masked=False) == sum(range(31))
+
+
+# ---------------------------------------------------------------- level 3
+
+
+@pytest.mark.parametrize("function", ["tokens:Retract", "tokens:Oppose"])
+def test_a_vote_to_issue_tokens_was_final_and_can_be_withdrawn_after_the_upgrade(function):
+    scenario = Earlier()
+    scenario.ledger.level = 2
+    mistake = {"request_id": "grant", "to": ORG2, "amount": 90_000}
+    scenario.call(ORG1, "tokens:Issue", mistake)
+    scenario.refused("FL-FUNCTION-UNKNOWN", ORG1, function, "grant")
+
+    scenario.ledger.level = 3
+    assert scenario.call(ORG1, function, "grant")["votes"] == []
+    assert scenario.call(ORG2, "tasks:Todo") == []
+    assert not scenario.call(ORG2, "tokens:Issue", mistake)["issued"]
+    assert scenario.read("tokens:TotalSupply") == {"supply": 0}

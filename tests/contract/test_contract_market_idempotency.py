@@ -50,6 +50,8 @@ def voted() -> Market:
 PAYMENT = {"request_id": "t", "to": ORG3, "amount": 3}
 CALLS: dict[str, tuple[Callable[[], Market], Callable[[Market], tuple[Any, ...]]]] = {
     "tokens:Issue": (voted, lambda _: (ORG2, {"request_id": "i", "to": ORG3, "amount": 5})),
+    "tokens:Oppose": (voted, lambda _: (ORG2, "i")),
+    "tokens:Retract": (voted, lambda _: (ORG1, "i")),
     "tokens:Transfer": (fresh, lambda market: (ORG1, {**PAYMENT, "inputs": market.entries(ORG1)})),
     "tokens:Approve": (fresh, lambda _: (ORG1, {"request_id": "a", "spender": ORG2, "expected": 0, "amount": 9})),
     "tokens:TransferFrom": (

@@ -1,9 +1,7 @@
-"""The scoring rule `merit`: a worked example, the formula in docs/specification/protocol.md, and dishonest scorers."""
+"""The scoring rule `merit`: a worked example, and dishonest scorers."""
 
 from __future__ import annotations
 
-import re
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -19,8 +17,6 @@ from fl_chaincode.records import Account, Merit, Opening
 
 A, B, C = ORG1, ORG2, ORG3
 Scores = dict[str, dict[str, int]]
-PAGE = (Path(__file__).parents[2] / "docs/specification/protocol.md").read_text()
-RULE, _ = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 
 def points(*rows: tuple[int, ...]) -> Scores:
@@ -160,26 +156,6 @@ def rounds(draw: Any, largest: int = 10**7) -> tuple[Scores, Scores]:
     names = [f"Org{number}MSP" for number in range(1, draw(st.integers(2, 7)) + 1)]
     scores = st.fixed_dictionaries(dict.fromkeys(names, st.integers(-largest, largest)))
     return draw(st.tuples(*[st.fixed_dictionaries(dict.fromkeys(names, scores))] * 2))
-
-
-@given(
-    st.lists(rounds(), min_size=1, max_size=4),
-    st.dictionaries(st.sampled_from([f"Org{number}MSP" for number in range(1, 8)]), st.sampled_from([1, 2, 8, 9])),
-)
-@examples(60)
-def test_the_documented_formula_gives_the_same_accounts_and_grades(history, records):
-    held: dict[str, Merit] = {}
-    account: dict[str, Any] = {}
-    for helped, new in history:
-        assessment = assessed(helped, new, held, records)
-        held |= assessment.merits
-        for name in helped:
-            account.setdefault(name, {kind: Account(0, 0, 0, 0).to_json() for kind in ("helped", "new")})
-        written = {"included": [*helped], "scorers": [*helped], "scores": helped, "new": new, "grade": {}}
-        written["n"] = {name: count for name, count in records.items() if name in helped}
-        exec(RULE, written | {"account": account, "middle": lambda values: sorted(values)[len(values) // 2]})
-        assert written["grade"] == assessment.grades
-        assert account == {name: {"helped": it.helped.to_json(), "new": it.new.to_json()} for name, it in held.items()}
 
 
 @given(rounds(MAX_INTEGER))

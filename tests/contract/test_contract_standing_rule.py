@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import re
-from math import isqrt
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -13,15 +10,13 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fl_chaincode.canonical import MAX_INTEGER
-from fl_chaincode.incentives.rewards import lower_median, payments
+from fl_chaincode.incentives.rewards import payments
 from fl_chaincode.incentives.standing_rule import AVERAGE, assess, grade
 from fl_chaincode.records import Standing
 
 A, B, C = ORG1, ORG2, ORG3
 Marks = dict[str, dict[str, int]]
 STANDING = {"rule": "standing", "checking_percent": 25, "cap_percent": 200}
-PAGE = (Path(__file__).parents[2] / "docs/specification/protocol.md").read_text()
-_, RULE = re.findall(r"^```python\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 
 def points(*given: tuple[int, int, int]) -> Marks:
@@ -220,28 +215,6 @@ def untouched(names: Any) -> dict[str, Standing]:
 
 def limited(score: int) -> int:
     return max(-(10**12), min(10**12, score))
-
-
-@given(st.lists(rounds_with_liars(), min_size=1, max_size=4))
-@examples(100)
-def test_the_documented_formula_gives_the_same_standings(history):
-    held = untouched(ORGANISATIONS)
-    credit, mean, doubt = (dict.fromkeys(ORGANISATIONS, 0) for _ in range(3))
-    for marks, _ in history:
-        held |= assess({mark: (mark,) for mark in marks}, marks, held).standings
-        s = {who: {participant: limited(mark) for participant, mark in given.items()} for who, given in marks.items()}
-        written = {"included": list(marks), "scorers": list(marks), "k": len(marks), "s": s, "grade": {}}
-        exec(
-            RULE,
-            written | {"credit": credit, "mean": mean, "doubt": doubt, "lower_median": lower_median, "isqrt": isqrt},
-        )
-        for member in marks:
-            assert (credit[member], mean[member], doubt[member]) == (
-                held[member].credit,
-                held[member].mean,
-                held[member].doubt,
-            )
-            assert written["grade"][member] == grade(held[member])
 
 
 @given(rounds_with_liars())

@@ -234,7 +234,7 @@ def test_status_answers_everything_a_participant_needs(scenario):
     assert (status["task"]["id"], status["head"]["round"]) == (TASK, 2)
     assert (status["round"]["number"], status["round"]["status"], status["round"]["attempt"]) == (2, "open", 0)
     assert status["submitted"] == [ORG1]
-    assert status["votes"] == {"abort": {"1": [ORG1]}, "close": {"0": [ORG1, ORG3]}}
+    assert status["votes"] == {"close": {"0": [ORG1, ORG3]}}
     (unsettled,) = status["unsettled"]
     assert unsettled["round"]["number"] == 1
     assert list(unsettled["attestations"]) == [ORG1, ORG2, ORG3]
@@ -261,3 +261,15 @@ def test_a_model_that_is_not_committed_is_refused(scenario):
     scenario.create()
     scenario.refused("FL-MODEL-UNKNOWN", ORG1, "models:Read", TASK, 1)
     scenario.refused("FL-TASK-UNKNOWN", ORG1, "models:Read", "nothing", 0)
+
+
+@pytest.mark.parametrize("query", [("tasks:Status", TASK), ("tasks:Todo",)])
+def test_votes_for_other_attempts_add_nothing_to_what_a_query_reads(scenario, query):
+    scenario.create()
+    before = scenario.endorse(ORG1, *query)
+    for attempt in range(1, 30):
+        scenario.vote("abort", 1, attempt, ORG3)
+    after = scenario.endorse(ORG1, *query)
+
+    assert (after.state.reads, after.outcome) == (before.state.reads, before.outcome)
+    assert not [start for start, _ in after.state.ranges if start.startswith("vote/")]

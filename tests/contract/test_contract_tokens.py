@@ -170,3 +170,21 @@ def test_two_votes_on_one_issue_in_one_block_conflict_and_the_retry_completes_it
     block = [scenario.endorse(who, "tokens:Issue", issue()) for who in (ORG1, ORG2)]
     assert scenario.ledger.commit(*block) == [True, False]
     assert scenario.call(ORG2, "tokens:Issue", issue())["issued"] is True
+
+
+def test_a_vote_against_new_tokens_ends_the_question_but_blocks_nothing(scenario):
+    def is_asked(who):
+        return [action["request_id"] for action in scenario.call(who, "tasks:Todo")] == ["grant"]
+
+    order = {"request_id": "grant", "to": ORG1, "amount": 5}
+    scenario.call(ORG1, "tokens:Issue", order)
+    scenario.call(ORG2, "tokens:Oppose", "grant")
+    assert (is_asked(ORG2), is_asked(ORG3)) == (False, True)
+
+    scenario.call(ORG2, "tokens:Retract", "grant")
+    assert is_asked(ORG2)
+
+    scenario.call(ORG2, "tokens:Oppose", "grant")
+    assert scenario.call(ORG2, "tokens:Issue", order)["issued"]
+    assert scenario.read("records:Page", {"kind": "token/objection", "size": 9})["records"] == []
+    scenario.refused("FL-ISSUE-FINAL", ORG3, "tokens:Oppose", "grant")

@@ -143,6 +143,8 @@ class Calls(RoundCalls):
             self.pick(["suspend", "remove", "dismiss"]) if not (by_all or outside) else "reinstate" if by_all else "add"
         )
         subject = self.pick(by_all or outside or WHO)
+        if not self.model.is_closed and self.made % 4 == 3:
+            kind, subject = "close", "consortium"
         order = {"request_id": self.request("m"), "kind": kind, "subject": subject}
         votes: list[Call] = [
             (organisation, "consortium:Vote", order) for organisation in WHO if organisation in self.model.members
@@ -172,6 +174,8 @@ class Calls(RoundCalls):
         kind = self.number(0, 9)
         if kind < 2:
             request, (to, amount) = self.pick(open_) if open_ and self.chance(0.7) else (self.request("i"), (to, 50))
+            if self.made % 4 == 3:
+                return (who, "tokens:Oppose" if kind else "tokens:Retract", request)
             return (who, "tokens:Issue", {"request_id": request, "to": to, "amount": amount})
         if kind < 6:
             inputs, held = self.inputs(who)

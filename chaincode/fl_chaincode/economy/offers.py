@@ -85,7 +85,7 @@ def take(state: Writer, caller: Caller, seller: str, request_id: str, reference:
     # A seller that is suspended or dismissed could not confirm the payment.
     access.check_owner(state, seller)
     if participants.stored_record(state, seller).status == SUSPENDED:
-        raise FLError("FL-PARTICIPANT-INACTIVE", f"{seller} was dismissed")
+        raise FLError("FL-PARTICIPANT-INACTIVE", f"{seller} was dismissed, or is outside a closed consortium")
     taken = replace(offer, status=TAKEN, buyer=caller.msp_id, reference=reference)
     state.put(taken)
     return taken

@@ -6,7 +6,7 @@ from fl_chaincode import access
 from fl_chaincode.args import MSP_ID
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
-from fl_chaincode.records import Consortium
+from fl_chaincode.records import Closure, Consortium
 from fl_chaincode.state import Reader, Writer
 
 
@@ -32,6 +32,11 @@ def init(state: Writer, caller: Caller, configured: Sequence[str]) -> Consortium
 def is_counted(state: Writer, members: Consortium, votes: Sequence[str], voter: str) -> bool:
     """Return whether a member's vote has an effect: it is new, or the earlier `votes` have become a majority."""
     return voter not in votes or (members.is_majority(votes) and state.has_level(1))
+
+
+def is_closed(state: Writer) -> bool:
+    """Return whether the consortium has voted to be closed, so that only a majority gives an organisation rights."""
+    return state.has_level(3) and state.get(Closure) is not None
 
 
 def read(state: Reader) -> Consortium:

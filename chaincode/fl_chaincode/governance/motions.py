@@ -7,6 +7,9 @@ removes it from the voter's to-do list, and cannot block it.
 ``add`` and ``remove`` change the consortium. ``admit``, ``dismiss`` and ``orderers`` concern Fabric's channel, which
 the contract cannot change: they collect the administrators' signatures for the channel's configuration update.
 
+``close`` is final: from then on, only a majority gives an organisation rights. A writing function cannot list the
+organisations that have registered before, so the motion names those that lose theirs.
+
 A withdrawal is a vote to remove all members that have withdrawn, and for nothing else.
 """
 
@@ -24,12 +27,15 @@ from fl_chaincode.records import (
     ADD,
     ADMIT,
     CANCEL,
+    CLOSE_CONSORTIUM,
+    CONSORTIUM,
     DISMISS,
     MOTIONS,
     ON_THE_CHANNEL,
     REINSTATE,
     REMOVE,
     SUSPEND,
+    Closure,
     Consortium,
     Motion,
     Participant,
@@ -47,13 +53,16 @@ _MAX_ATTACHMENT = 4096  # characters of an attachment, and of a signature with i
 class MotionOrder:
     """The argument of consortium:Vote: the motion that the caller votes for.
 
-    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss|orderers","subject"}``
+    ``{"request_id","kind":"add|remove|suspend|reinstate|cancel|admit|dismiss|orderers|close","subject"}``
 
     `subject` is an organisation, or for ``cancel`` a task. A vote to admit an organisation to the channel, to dismiss
     it, or to change its orderers may have two more fields. ``"attachment"`` holds details such as the organisation's
     request to join, and must be the same in all votes. ``"signature"`` is the voter's administrator's signature on the
     channel configuration update. A guest has no peer, and gets no vote by its admission; ``"operator"`` names the
     member whose peer it uses.
+
+    A vote to ``close`` has the subject ``consortium``. Its ``"attachment"``, if any, has the MSP IDs of the registered
+    organisations that lose their rights, separated by spaces.
     """
 
     request_id: str
@@ -69,18 +78,23 @@ def motion_order(what: str, text: str) -> MotionOrder:
     with Fields.of(what, text) as fields:
         kind = fields.take("kind", args.one_of(*MOTIONS))
         changes_channel = kind in ON_THE_CHANNEL
-        return MotionOrder(
+        order = MotionOrder(
             request_id=fields.take("request_id", args.identifier),
             kind=kind,
             subject=fields.take("subject", args.identifier if kind == CANCEL else args.msp_id),
             attachment=fields.take("attachment", args.text(_MAX_ATTACHMENT))
-            if changes_channel and "attachment" in fields
+            if (changes_channel or kind == CLOSE_CONSORTIUM) and "attachment" in fields
             else None,
             signature=fields.take("signature", args.text(_MAX_ATTACHMENT))
             if changes_channel and "signature" in fields
             else None,
             operator=fields.take("operator", args.msp_id) if kind == ADMIT and "operator" in fields else None,
         )
+    if kind == CLOSE_CONSORTIUM:
+        args.one_of(CONSORTIUM)(f"{what}.subject", order.subject)
+        for outsider in (order.attachment or "").split():
+            args.msp_id(f"{what}.attachment", outsider)
+    return order
 
 
 def vote_keys(_caller: Caller, order: MotionOrder) -> list[str]:
@@ -97,6 +111,8 @@ def vote(state: Writer, caller: Caller, order: MotionOrder) -> Motion:
     A withdrawn member may only vote for its own removal or dismissal, sign an admission or a dismissal that is
     carried, and vote for a new member if the consortium is too small to remove it.
     """
+    if order.kind == CLOSE_CONSORTIUM and not state.has_level(3):
+        raise FLError("FL-ARGUMENT-INVALID", "these rules have no motion to close the consortium")
     members, stored = access.consortium(state), state.get(Motion, order.request_id)
     if not access.has_withdrawn(state, caller.msp_id):
         access.check_member(members, caller.msp_id)
@@ -223,11 +239,13 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion, withdrawn: tu
     if motion.kind == ADD:
         if motion.subject in members.organisations:
             raise FLError("FL-MOTION-VOID", f"{motion.subject} is in the consortium already")
-        access.check_active(state, motion.subject)  # a misspelt member would count in every majority for ever
+        participants.activate_new_member(state, motion.subject)  # A misspelt one would count in every majority.
         _set_members(state, members, (*members.organisations, motion.subject))
     elif motion.kind == REMOVE:
         access.check_member(members, motion.subject)
         _remove_members(state, members, withdrawn or (motion.subject,))
+        if consortium.is_closed(state):
+            participants.shut_out(state, motion.subject)
     elif motion.kind == SUSPEND:
         participants.suspend_by_majority(state, motion.subject)
     elif motion.kind == REINSTATE:
@@ -240,6 +258,17 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion, withdrawn: tu
             _remove_members(state, members, (motion.subject,))
     elif motion.kind == CANCEL:
         cancellation.force(state, motion.subject)
+    elif motion.kind == CLOSE_CONSORTIUM:
+        _close(state, members, motion)
+
+
+def _close(state: Writer, members: Consortium, motion: Motion) -> None:
+    """Close the consortium, and end the rights of the motion's outsiders, except those that are members by now."""
+    if not consortium.is_closed(state):
+        state.put(Closure(motion.request_id))
+    for outsider in dict.fromkeys(motion.outsiders):
+        if outsider not in members.organisations:
+            participants.shut_out(state, outsider)
 
 
 def _remove_members(state: Writer, members: Consortium, leaving: tuple[str, ...]) -> None:

@@ -1,7 +1,7 @@
 """Reveal and list the validators' scores of updates.
 
 A validator's attestation of a round holds only a hash of its scores. It reveals (*opens*) them after the round is
-committed, so that no validator can copy another's. A round's *settlement* then turns the scores into payments.
+committed, so that none that attested in time can copy another's. A round's *settlement* turns the scores into payments.
 """
 
 from collections import Counter

@@ -13,7 +13,10 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.governance import declarations, privacy_budgets
 from fl_chaincode.incentives import settlement
 from fl_chaincode.records import (
+    ABORT,
     ACTIVE,
+    CLOSE,
+    COMMITTED,
     RUNNING,
     SETTLE,
     WAITING,
@@ -24,7 +27,6 @@ from fl_chaincode.records import (
     Reveal,
     Round,
     Task,
-    Vote,
 )
 from fl_chaincode.responses import Action, Exchanging, Revealed, TaskStatus, Unsettled
 from fl_chaincode.state import Reader
@@ -193,11 +195,11 @@ def _read_revealed_updates(state: Reader, round_: Round) -> dict[str, Revealed]:
 
 
 def _voters_by_kind_and_attempt(state: Reader, round_: Round) -> dict[str, dict[int, list[str]]]:
-    votes: dict[str, dict[int, list[str]]] = {}
-    for vote in state.scan(Vote, round_.task, round_.number):
-        if vote.organisation in round_.validators:
-            votes.setdefault(vote.kind, {}).setdefault(vote.attempt, []).append(vote.organisation)
-    return votes
+    """Return the voters of a round's current attempt. A validator can vote in any attempt, so a scan has no bound."""
+    kinds = (ABORT, CLOSE, SETTLE) if round_.status == COMMITTED else (ABORT, CLOSE)
+    state.prefetch(key for kind in kinds for key in lookup.voting_keys(round_, kind, round_.attempt))
+    voters = {kind: lookup.voters(state, round_, kind, round_.attempt) for kind in kinds}
+    return {kind: {round_.attempt: list(names)} for kind, names in voters.items() if names}
 
 
 def _read_unsettled_round(state: Reader, round_: Round) -> Unsettled:

@@ -50,7 +50,7 @@ def market(reading: Snapshot) -> Market:
         supply=supply.supply if supply else 0,
         balances=balances,
         locked=_total_tokens(reading, Escrow) + _total_tokens(reading, Lock),
-        issues=tuple(issue for issue in json_under(reading, Issue) if not issue["issued"]),
+        issues=tuple(issue.to_json() for issue in records_under(reading, Issue) if issue.is_open),
         prices=tuple(json_under(reading, PriceList)),
         orders=_records_with_open_first(reading, Order, ("placed", "placed")),  # Orders have only one open status.
         offers=_records_with_open_first(reading, Offer, ("open", "taken")),

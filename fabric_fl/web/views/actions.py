@@ -257,12 +257,17 @@ DECISIONS: Mapping[str, Decision] = {
     ),
     "dismiss": Decision(ADMINISTRATOR, lambda own, form: _dismiss(members_of(own), form.text("who"))),
     "retract": Decision(
-        ADMINISTRATOR, lambda own, form: actions.retract(own.connected.ledger, form.text("request_id"))
+        ADMINISTRATOR,
+        lambda own, form: actions.retract(own.connected.ledger, own.connected.msp_id, form.text("request_id")),
     ),
     "issue": Decision(
         ADMINISTRATOR,
         lambda own, form: actions.issue(
-            own.connected.ledger, form.text("to"), form.number("amount"), form.text("request_id")
+            own.connected.ledger,
+            form.text("to"),
+            form.number("amount"),
+            form.text("request_id"),
+            against=form.ticked("against"),
         ),
     ),
     "vote_on_order": Decision(

@@ -8,6 +8,7 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
+from fabric_fl.reporting.actions import Button, retraction
 from fabric_fl.reporting.purpose import PurposeReport, purpose_report
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages
@@ -47,6 +48,8 @@ class TokensPage(Page):
 
     it: queries.Market
     """Balances, prices, orders and offers."""
+    retractions: dict[str, tuple[str, tuple[Button, ...]]]
+    """The command and the button that withdraw each of your votes for new tokens, by the request's ID."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -71,7 +74,9 @@ def network_routes(service: Service, pages: Pages) -> list[Route]:
         return TodoPage(it=queries.duties(snapshot, caller), steps=queries.steps(snapshot, caller))
 
     def tokens(snapshot: Snapshot, _: Request) -> Page:
-        return TokensPage(it=queries.market(snapshot))
+        it = queries.market(snapshot)
+        own = (issue["request_id"] for issue in it.issues if caller.msp_id in issue["votes"])
+        return TokensPage(it=it, retractions={request: retraction(request) for request in own})
 
     def purpose(snapshot: Snapshot, request: Request) -> Page:
         return PurposePage(it=purpose_report(mirrored_ledger(snapshot, caller), request.path_params["purpose"]))

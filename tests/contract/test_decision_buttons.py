@@ -122,6 +122,30 @@ def test_a_member_that_opposes_a_motion_is_not_asked_again(pages, market):
     assert "/decide/vote" not in dict(person.decisions("/todo"))
 
 
+def test_a_vote_for_new_tokens_can_be_withdrawn_and_opposed(pages, market):
+    person = Visitor(pages)
+    agree, refuse = (sent for address, sent in person.decisions("/todo") if address == "/decide/issue")
+    assert person.decisions("/tokens") == []
+
+    person.press("/decide/issue", agree)
+    (withdraw,) = person.decisions("/tokens")
+    assert "Issue 7 tokens to Org2MSP: for it is still Org1MSP." in person.press(*withdraw)
+
+    assert "you are against it" in person.press("/decide/issue", refuse)
+    assert "/decide/issue" not in dict(person.decisions("/todo"))
+
+
+def test_the_members_page_names_those_who_lose_their_rights_by_closing(market, request):
+    motion = {"request_id": "closing", "kind": "close", "subject": "consortium", "attachment": "ShopMSP"}
+    market.call(ORG1, "consortium:Vote", motion)
+    person = Visitor(request.getfixturevalue("pages"))
+    question = "Shall the members close the consortium, and end the rights of ShopMSP?"
+    assert question in " ".join(person.read("/members").said.split())
+
+    person.press("/decide/vote", next(sent for _, sent in person.decisions("/members") if sent.get("kind") == "close"))
+    assert market.read("consortium:Motion", "closing")["votes"] == [ORG1, ORG3]
+
+
 def test_deciding_needs_a_login_the_role_and_a_server_that_signs(pages, market, tmp_path):
     vote = {"kind": "suspend", "subject": ORG4, "request_id": "out"}
     trainer = Organization.create("org3", ORG3, client_attributes={**ATTRIBUTES, "fl.roles": "trainer"})

@@ -19,11 +19,13 @@ from waiting import wait_for
 
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.network.engine import find_program
+from fl_chaincode.release import rules_digest, version_of
 
 pytestmark = needs_fabric
 
 STEPS = Page.read("audit.md").steps
 (ENROLMENT,) = [step for step in STEPS if "--out auditor/msp" in step.text]
+(SET_UP,) = [step for step in STEPS if step.heading == "Set up"]
 
 
 @pytest.fixture(params=["devnet", "fabric"], scope="module")
@@ -41,7 +43,8 @@ def folder(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFact
         network.ledgers["Org1MSP"].register("Hospital 1")
         with Shell(tmp_path) as administrator:
             administrator.run(ENROLMENT.text)
-        (tmp_path / "examples").symlink_to(ROOT / "examples")
+        for name in ("examples", "chaincode", "hlf"):
+            (tmp_path / name).symlink_to(ROOT / name)
         yield tmp_path
 
 
@@ -62,12 +65,18 @@ def test_every_command_of_the_audit_page_prints_what_the_page_says(folder: Path)
             assert pattern(step.shown).fullmatch(said), f"{step.text}\nprinted\n{printed}"
 
 
+def test_the_pages_recipe_gives_the_digest_in_the_contracts_version() -> None:
+    (recipe,) = [step.text for step in STEPS if "source_of" in step.text]
+    printed = subprocess.run(["bash", "-euc", recipe], cwd=ROOT, capture_output=True, text=True, check=True).stdout
+    assert printed.strip() == version_of(rules_digest()).partition("+")[2]
+
+
 def test_a_query_fails_if_the_second_peer_answers_differently(folder: Path) -> None:
     # The shell prefers this function to the program of the same name.
     lying = 'peer() { command peer "$@" | if [[ $* == *$second.pem* ]]; then sed s/900/901/; else cat; fi; }'
 
     with Shell(folder, {"PATH": "/usr/bin:/bin", "HOME": str(folder)}) as auditor:
-        auditor.run(STEPS[0].text + lying)
+        auditor.run(SET_UP.text + lying)
         printed = auditor.run("""ask '"tokens:TotalSupply"' || echo failed""")
 
     assert printed.out == "failed\n"
@@ -106,6 +115,8 @@ def test_without_the_stock_cli_fabric_fl_audit_prints_the_same_records(folder: P
     assert answer["definition"] == {name: committed[name] for name in ("version", "sequence", "approvals")}
     assert answer["task"] == ask("tasks:Read", "task-1")
     assert answer["rounds"] == [ask("rounds:Read", "task-1", number) for number in ("1", "2")]
+    assert answer["participants"] == ask("participants:List")
+    assert answer["updates"] == {number: ask("updates:List", "task-1", number) for number in ("1", "2")}
     assert answer["attestations"] == {number: ask("attestations:List", "task-1", number) for number in ("1", "2")}
     assert answer["models"] == [ask("models:Read", "task-1", j) for j in ("0", "1", "2")]
     assert answer["scores"] == ask("scores:List", "task-1")

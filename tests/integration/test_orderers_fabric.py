@@ -190,8 +190,9 @@ def test_the_earlier_model_file_verifies_without_the_founders_root(sites: Compan
 
 def test_the_newcomers_auditor_follows_the_audit_page_after_the_founder_has_left(sites: Companies) -> None:
     org4 = sites["org4"]  # It did not take part in the task, so all files come from the others' stores.
-    *steps, enrolment = Page.read("audit.md").replacing({"task-1": "earlier", ".network/org3": ".network/org4"}).steps
-    (org4.machine.folder / "examples").symlink_to(ROOT / "examples")
+    enrolment, *steps = Page.read("audit.md").replacing({"task-1": "earlier", ".network/org3": ".network/org4"}).steps
+    for name in ("examples", "chaincode", "hlf"):
+        (org4.machine.folder / name).symlink_to(ROOT / name)
 
     with Shell(org4.machine.folder, activated() | org4.environment) as auditor:
         printed = [auditor.run(step.text) for step in (enrolment, *steps)]

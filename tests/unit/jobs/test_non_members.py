@@ -20,11 +20,16 @@ def said():
 
 
 @pytest.fixture
-def north(tmp_path, said):
+def network(tmp_path, said):
     with network_in_memory(tmp_path, said) as network:
         for name in ("North", "South"):
             network[name].ledger.vote_on_motion("no-vote", "remove", "Org3MSP")
-        yield network["North"]
+        yield network
+
+
+@pytest.fixture
+def north(network):
+    return network["North"]
 
 
 @pytest.mark.parametrize(
@@ -33,12 +38,15 @@ def north(tmp_path, said):
         ("https://north.example", ["North", "East"], True),
         ("https://north.example", ["North", "South"], False),
         ("s3://north", ["North", "East"], False),
+        ("s3://north", None, True),
     ],
 )
-def test_the_creator_is_warned_only_if_a_store_would_reject_a_trainer(north, said, store, trainers, is_warned):
+def test_the_creator_is_warned_of_a_default_trainer_or_one_that_a_store_would_reject(
+    north, said, store, trainers, is_warned
+):
     north.ledger.publish_store(store)
 
-    north.create_task("next", MODEL, trainers=trainers, validators=["North", "South"])
+    north.create_task("next", MODEL, validators=["North", "South"], **({"trainers": trainers} if trainers else {}))
 
     assert [PROBLEM in each for each in said if each.code == "FL-WARN-NOT-MEMBER"] == [True] * is_warned
 
@@ -61,3 +69,11 @@ def test_doctor_names_a_running_tasks_trainer_unless_it_is_a_reader(north, tmp_p
     north.create_task("next", MODEL)
 
     assert [PROBLEM in each.problem for each in non_members_in(tmp_path)] == [True] * (not readers)
+
+
+def test_a_closed_consortiums_default_trainers_omit_the_outsider(north, said, network):
+    for name in ("North", "South"):
+        network[name].ledger.vote_to_close()
+
+    assert north.create_task("next", MODEL).trainers == ("Org1MSP", "Org2MSP")
+    assert "FL-WARN-NOT-MEMBER" not in [each.code for each in said]

@@ -226,7 +226,7 @@ def test_tokens_that_were_asked_for_wait_for_the_others_and_a_vote_is_a_choice(c
         (("Org2MSP", "Org3MSP"), agree, True),
         (("Org1MSP",), "vote to suspend Org2MSP", False),
     ]
-    assert told(clients["Org2MSP"], "Org2MSP")[0] == (("Org2MSP",), agree, True)
+    assert told(clients["Org2MSP"], "Org2MSP")[0] == (("Org2MSP",), agree, False)
     assert next_steps(clients["Org2MSP"], "Org2MSP")[0].command == (
         "fabric-fl tokens issue Org1MSP 900 --request-id grant"
     )

@@ -210,6 +210,14 @@ def test_a_member_is_named_from_over_ten_times_the_median_number_of_examples(exa
     assert named(problems_after([1, 1, 1], examples=examples), "many-examples") == members
 
 
+def test_the_problem_of_a_very_large_member_says_what_it_counts_as():
+    [problem] = problems_after([1, 1, 1], examples=[100, 100, 5000])
+
+    assert problem.finding.endswith(
+        "60% of the weight in the model. It counts as 300 examples, because of the limit `heaviest`."
+    )
+
+
 _ANY = st.integers(-(2**53) + 1, 2**53 - 1) | st.integers(-2, 2)
 
 

@@ -48,6 +48,23 @@ def test_a_model_fn_brings_its_loss_and_metrics(tf, tff):
         assert draft.notes == ("A task cannot express these metrics, so nobody measures them: strict, hinge.",)
 
 
+@pytest.mark.parametrize(
+    ("mask_zero", "is_tff", "is_warned"), [(True, True, True), (False, True, False), (True, False, False)]
+)
+def test_only_a_model_fn_with_masked_steps_is_warned_of_padding(tf, tff, mask_zero, is_tff, is_warned):
+    def model_fn():
+        layers, words = tf.keras.layers, tf.TensorSpec((None, 3), tf.int32)
+        embedding = layers.Embedding(5, 2, mask_zero=mask_zero)
+        model = tf.keras.Sequential([layers.InputLayer((3,), dtype="int32"), embedding, layers.Dense(5)])
+        loss = tf.keras.losses.SparseCategoricalCrossentropy(from_logits=True)
+        if is_tff:
+            return tff.learning.models.from_keras_model(model, loss, (words, words))
+        model.compile("sgd", loss)
+        return model
+
+    assert ("FL-WARN-PADDING" in [note.code for note in drafted(model_fn).notes]) == is_warned
+
+
 def test_a_compiled_model_brings_its_loss_optimizer_and_metrics(tf):
     model = keras_model()
     model.compile(tf.keras.optimizers.Adam(0.003, beta_1=0.8), "mse", ["mae"])

@@ -207,6 +207,6 @@ def test_a_stateful_model_trains_as_in_keras_and_is_scored_on_any_number_of_exam
         update = trainer.train(task, described.initial, 1).delta.arrays()
         for first, delta, last in zip(described.initial.tensors.arrays(), update, model.get_weights(), strict=True):
             np.testing.assert_allclose(first - delta, last, atol=1e-6)
-    assert "3 examples are not trained on" in caplog.text
+    assert "does not train on 3 of the examples" in caplog.text
     with pytest.raises(ModelError, match="takes batches of 8, but the task trains in batches of 16"):
         trainer.check(task_of(described, batch_size=16), described.initial)

@@ -23,7 +23,7 @@ from fabric_fl.audit import Finding, RoundReplay, replay
 from fabric_fl.blobs import BlobReader, BlobStore, StoreFullError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.records import RecordVersion
-from fl_chaincode.records import ABORT
+from fl_chaincode.records import ABORT, Vote
 
 
 class Readings(logging.Handler):
@@ -197,7 +197,9 @@ class Trial:
             elif attestation.proof != self._proof(attestation.organisation, number, model):
                 assert attestation.organisation not in model.attested_by
                 yield "contract (proof does not open)", f"attestation of {attestation.organisation}, not counted"
-        for voters in self.ledger.status(self.task).votes.get(ABORT, {}).values():
+        votes = list(self.ledger.records(Vote, {"task": self.task, "round": number, "kind": ABORT}))
+        for attempt in sorted({vote.attempt for vote in votes}):
+            voters = [vote.organisation for vote in votes if vote.attempt == attempt]
             # On a slow machine the honest vote, too, and so does an organisation whose fault is not about votes.
             lying = [voter for voter in voters if voter in self.fault.lies]
             if lying and len(voters) < q and "votes" in self.fault.name:

@@ -108,5 +108,5 @@ def test_the_list_has_each_page_once_below_its_part_of_the_manual():
     names = {heading: [line.split()[0] for line in lines] for heading, *lines in parts}
 
     assert list(names)[:3] == ["Start:", "Train:", "Operate:"]
-    assert names["Train:"][:3] == ["own-code", "recipes", "flower"]
+    assert names["Train:"][:3] == ["own-code", "fine-tuning", "recipes"]
     assert sorted(name for part in names.values() for name in part) == sorted(pages())

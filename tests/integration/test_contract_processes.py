@@ -103,7 +103,7 @@ def started(number: int) -> ChaincodeProcess:
 def test_two_processes_read_and_write_the_same_bytes(tmp_path, record_property):
     wanted = times(300, 10_000)
     creators = {}
-    for who in (*ORGANISATIONS, STRANGER):
+    for who in (*ORGANISATIONS, STRANGER, "consortium"):  # The walk lets each motion's subject call, too.
         for roles in ROLES:
             certificate = issue(tmp_path, f"{who}-{roles[-5:]}", {"fl.roles": roles}, unit="client")
             creators[who, roles] = creator_of(who, certificate.cert_pem)

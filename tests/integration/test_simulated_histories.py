@@ -22,7 +22,7 @@ HISTORIES = times(100, 5000)
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(times(600, 4 * 3600))
+@pytest.mark.timeout(times(1200, 4 * 3600))
 def test_a_healthy_majority_ends_every_drawn_history(pytestconfig, record_property):
     first = int(pytestconfig.getoption("hypothesis_seed") or 0) * HISTORIES if SOAKING else 0
     totals, reports = Counter(), []

@@ -8,8 +8,9 @@ import socket
 import struct
 import subprocess
 import sys
+from pathlib import Path
 
-_SIOCSIFFLAGS = 0x8914  # see netdevice(7)
+_SIOCSIFFLAGS, _SIOCSIFADDR = 0x8914, 0x8916  # see netdevice(7)
 _IFF_UP = 1
 
 
@@ -27,6 +28,15 @@ def only_loopback(*, is_required: bool = False) -> tuple[str, ...]:
     except (FileNotFoundError, subprocess.CalledProcessError):
         return ()
     return prefix
+
+
+def add_second_address() -> None:
+    """Give this namespace's loopback interface an address outside 127.0.0.0/8, without which no Fabric peer starts."""
+    if Path("/proc/net/route").read_text().count("\n") > 1:
+        raise RuntimeError("this process can reach other computers, so it is not in a new network namespace")
+    request = struct.pack("16sH2x4s16x", b"lo:0", socket.AF_INET, socket.inet_aton("192.0.2.1"))
+    with socket.socket() as any_socket:
+        fcntl.ioctl(any_socket, _SIOCSIFADDR, request)
 
 
 if __name__ == "__main__":

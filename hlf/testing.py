@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -33,7 +32,7 @@ from hlf.gateway import Contract, EvaluateError, Gateway, connect
 from hlf.osutil import child_process
 from hlf.osutil.json_files import read_json
 from hlf.osutil.polling import poll_until
-from hlf.osutil.ports import free_ports
+from hlf.osutil.ports import accepts_connections, free_ports
 
 DEVNET = "devnet"
 
@@ -280,11 +279,7 @@ def _majority_endorsement_policy(msp_ids: Collection[str]) -> str:
 
 def _accepts_tcp_connections(address: str) -> bool:
     host, _, port = address.rpartition(":")
-    try:
-        socket.create_connection((host, int(port)), 1).close()
-    except OSError:
-        return False
-    return True
+    return accepts_connections(host, int(port))
 
 
 def _can_execute(contract: Contract, msp_id: str) -> bool:

@@ -21,6 +21,7 @@ STEADY_SECONDS = 15
 _PERIOD = datetime.timedelta(minutes=5)
 _TAIL_BYTES = 2**16
 _EVENT = re.compile(r"^(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d),\d+ \w+ (\w+): '?([^\s']+)(.*)$", re.MULTILINE)
+_ONLY_LOOPBACK = "no non-loopback, IPv4 interface detected"
 _FORGOTTEN_LOG = "Was the raft log corrupted, truncated, or lost?"
 _DAMAGED_INDEX = re.compile(r"(orderer\d\S*) .*Error opening leveldb: .*corrupted")
 _DAMAGED_BLOCKS = re.compile(r"orderer\d.*Failed getting channel \S+ ledger")
@@ -85,6 +86,12 @@ def last_error(home: Home, name: str, read: LogReader | None = None) -> str:
 def known_remedy(home: Home, error: str) -> str:
     """Return what to do about an error that begins with its process's name; "" if that is not known."""
     rejoin = f"{home.command('orderer', 'rejoin')} brings it back."
+    if _ONLY_LOOPBACK in error:
+        return (
+            "Fabric's peer needs an IPv4 address besides 127.0.0.1, even if it never uses it. "
+            "Connect this computer to a network, or give it such an address, as with "
+            "`sudo ip address add 192.0.2.1/32 dev lo` on Linux. Devnet needs none."
+        )
     if _FORGOTTEN_LOG in error:
         return (
             f"The other orderers remember blocks that this one has lost, as after a copy of an older folder. {rejoin}"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from fabric_protos.gateway import gateway_pb2
+from fabric_protos.msp import identities_pb2
 
 from hlf import protoutil
 from hlf.gateway.client import GatewayClient
@@ -22,6 +23,13 @@ class Transaction(Signable):
         action = protoutil.unpack_transaction(envelope.payload.data)
         self._channel_name = envelope.channel_header.channel_id
         self.result: bytes = action.chaincode_action.response.payload
+        self._endorsements = action.action_payload.action.endorsements
+
+    @property
+    def endorsing_organizations(self) -> tuple[str, ...]:
+        """The MSP IDs of the peers that have endorsed the transaction."""
+        endorsers = (identities_pb2.SerializedIdentity.FromString(each.endorser) for each in self._endorsements)
+        return tuple(dict.fromkeys(endorser.mspid for endorser in endorsers))
 
     @property
     def transaction_id(self) -> str:

@@ -36,6 +36,15 @@ def is_free(host: str, port: int) -> bool:
     return all(_can_listen(family, address) for family, *_, address in addresses)
 
 
+def accepts_connections(host: str, port: int) -> bool:
+    """Return whether a server accepts a TCP connection on this address within a second."""
+    try:
+        socket.create_connection((host, port), 1).close()
+    except OSError:
+        return False
+    return True
+
+
 def _can_listen(family: socket.AddressFamily, address: tuple[object, ...]) -> bool:
     """Bind a test socket to an address, and return False only if the address is in use or access is denied."""
     with closing(socket.socket(family, socket.SOCK_STREAM)) as probe:

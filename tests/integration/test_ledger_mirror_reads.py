@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 import shutil
 import sqlite3
+import threading
 from contextlib import closing, contextmanager
 from dataclasses import replace
 from itertools import count
+from types import SimpleNamespace
 
 import pytest
 from devnet_tasks import three_organisations
@@ -19,6 +21,7 @@ from fl_chaincode.caller import Caller
 from fl_chaincode.records import Model
 from fl_chaincode.training.status import common_status
 from hlf.gateway import Network
+from hlf.gateway.event_stream import EventStream
 from hlf.gateway.retry import RetryingContract
 
 FIRST, SECOND = "Org1MSP", "Org2MSP"
@@ -88,7 +91,33 @@ def test_the_copy_answers_as_the_peer_does_and_knows_what_was_just_written(tasks
         assert ledger.status(task).submitted == (FIRST,)
         send(tasks.ledgers[SECOND], task)  # Without a stream of events, the job has not heard of this.
         wait_for(lambda: len(tasks.ledgers[FIRST].status(task).submitted) == 2)
-        assert ledger.status(task) == tasks.ledgers[FIRST].status(task)
+        wait_for(lambda: ledger.status(task) == tasks.ledgers[FIRST].status(task))
+
+
+def test_a_waiting_job_asks_for_the_peers_height_rarely_unless_its_block_stream_has_broken(
+    tasks, task, asked, tmp_path, monkeypatch
+):
+    now, heights, height = [1e9], [], Network.height
+
+    def counted(network):
+        heights.append(threading.current_thread() is threading.main_thread())
+        return height(network)
+
+    def questions_in_ten_seconds():
+        heights.clear()
+        for _ in range(10):
+            now[0] += 1
+            ledger.status(task)
+        return sum(heights)
+
+    monkeypatch.setattr(cached_ledger, "scheduler", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(Network, "height", counted)
+    with following(tasks, Mirror(tmp_path / "copy")) as ledger:
+        wait_for(lambda: is_answered_by_the_copy(ledger, task, asked))
+        assert questions_in_ten_seconds() == 2
+        monkeypatch.setattr(EventStream, "is_reconnecting", True)
+        assert questions_in_ten_seconds() == 10
+    assert asked == []
 
 
 def test_a_tasks_status_is_computed_once_for_each_block_and_all_jobs(tasks, task, asked, tmp_path, monkeypatch):

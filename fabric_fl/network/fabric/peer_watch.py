@@ -18,7 +18,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.stall import Stall
 from hlf.errors import FabricError
-from hlf.gateway.orderer import orderer_heights
+from hlf.gateway.orderer import OrdererConnections
 from hlf.gateway.peer import peer_height
 from hlf.profile import ConnectionProfile
 
@@ -47,6 +47,7 @@ class PeerWatch:
         self._operations = operations
         self._restart = restart
         self._stall = Stall()
+        self._orderers = OrdererConnections()
 
     def look(self) -> float:
         """Restart the peer if it has stalled, and return the seconds until the next look."""
@@ -65,7 +66,7 @@ class PeerWatch:
         if not height:
             self._stall.interrupt()
             return
-        orderers = orderer_heights(profile) if height == self._stall.height else {}
+        orderers = self._orderers.heights(profile) if height == self._stall.height else {}
         if max(orderers.values(), default=0) > height:
             # A peer has metrics while it still rebuilds its state, but it answers a query only afterwards.
             height = max((peer_height(profile, peer) for peer in profile.peers if peer.name == self._name), default=0)

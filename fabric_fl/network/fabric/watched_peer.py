@@ -12,6 +12,8 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Sequence
+from contextlib import suppress
+from queue import Empty, SimpleQueue
 
 from hlf.osutil import child_process
 from hlf.osutil.polling import poll_until
@@ -26,6 +28,7 @@ class WatchedPeer:
         self._command = command
         self._is_stalled = False
         self._is_stopping = False
+        self._wakeups: SimpleQueue[object] = SimpleQueue()  # Unlike an event, a signal handler can use it safely.
 
     def run(self) -> int:
         """Run the peer until it ends or is stopped, and return its exit status as a shell would."""
@@ -38,15 +41,20 @@ class WatchedPeer:
     def restart(self) -> None:
         """Have the peer restarted, and return when its present process has ended."""
         self._is_stalled = True
+        self._wakeups.put(None)
         poll_until(lambda: not self._is_stalled, 0.1)
 
     def stop(self) -> None:
         """Have the peer ended, and not started again."""
         self._is_stopping = True
+        self._wakeups.put(None)
 
     def _run_once(self) -> int:
         peer = child_process.start(self._command)
-        poll_until(lambda: self._is_stalled or self._is_stopping or peer.poll() is not None, 0.1)
+        threading.Thread(target=lambda: self._wakeups.put(peer.wait()), daemon=True).start()
+        while not (self._is_stalled or self._is_stopping or peer.returncode is not None):
+            with suppress(Empty):  # If another thread receives a signal, its handler runs only after this wait.
+                self._wakeups.get(timeout=1)
         peer.terminate()
         child_process.end(peer, _STOP_S)
         return peer.returncode

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 
 from fabric_fl.errors import FabricFLError
@@ -13,6 +12,7 @@ from fabric_fl.network.plan import Plan
 from fabric_fl.network.store.served import published_url, served_stores
 from fl_chaincode.governance.stores import URL
 from hlf.osutil.polling import poll_until
+from hlf.osutil.ports import accepts_connections
 from hlf.profile import ConnectionProfile
 
 _START_S = 60.0
@@ -31,8 +31,7 @@ def wait_for_stores(plan: Plan, home: Home, startup_error: Callable[[], str]) ->
         def is_listening(host: str = local.host, port: int = local.port) -> bool:
             if dead := startup_error():
                 raise NotReadyError(dead)
-            with socket.socket() as probe:
-                return probe.connect_ex((host, port)) == 0
+            return accepts_connections(host, port)
 
         if not poll_until(is_listening, 0.1, _START_S):
             raise NotReadyError(f"{store.name} does not listen on {local}")

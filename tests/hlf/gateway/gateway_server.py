@@ -9,6 +9,7 @@ from concurrent import futures
 import grpc
 from fabric_protos.common import common_pb2, ledger_pb2
 from fabric_protos.gateway import gateway_pb2, gateway_pb2_grpc
+from fabric_protos.msp import identities_pb2
 from fabric_protos.peer import (
     chaincode_event_pb2,
     chaincode_pb2,
@@ -19,6 +20,8 @@ from fabric_protos.peer import (
 
 from hlf import protoutil
 from hlf.gateway.rpc_status import METADATA_KEY, Status
+
+_PEER = identities_pb2.SerializedIdentity(mspid="Org1MSP").SerializeToString()
 
 
 class Failure:
@@ -128,7 +131,7 @@ class GatewayServer(gateway_pb2_grpc.GatewayServicer, events_pb2_grpc.DeliverSer
         payload = protoutil.proposal_response_payload(
             proposal.hash, response, b"", b"", chaincode_pb2.ChaincodeID(name=proposal.chaincode)
         )
-        endorsement = proposal_response_pb2.Endorsement(endorser=b"peer", signature=b"signature")
+        endorsement = proposal_response_pb2.Endorsement(endorser=_PEER, signature=b"signature")
         envelope = protoutil.create_tx(
             proposal.proposal,
             [proposal_response_pb2.ProposalResponse(response=response, payload=payload, endorsement=endorsement)],

@@ -35,7 +35,7 @@ class Site:
         monkeypatch.setattr(peer_watch, "time", SimpleNamespace(monotonic=lambda: self.now))
         monkeypatch.setattr(peer_watch, "ConnectionProfile", SimpleNamespace(load=self._profile))
         monkeypatch.setattr(peer_watch, "channel_metrics", lambda *_: {"ledger_blockchain_height": self.height()})
-        monkeypatch.setattr(peer_watch, "orderer_heights", self._orderer_heights)
+        monkeypatch.setattr(peer_watch.OrdererConnections, "heights", self._orderer_heights)
         monkeypatch.setattr(peer_watch, "peer_height", self._peer_height)
         self._watch = peer_watch.PeerWatch(Home.at(folder), PEER, "org1", Address("localhost", 1), self._restart)
 

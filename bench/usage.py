@@ -32,6 +32,12 @@ def processor_seconds(*roots: int) -> float:
     return sum(family(*roots).values())
 
 
+def own_processor_seconds(pid: int) -> float:
+    """Return the CPU seconds that one process has used, without those of its children."""
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return sum(map(int, fields[11:13])) / _TICKS
+
+
 def family(*roots: int) -> dict[int, float]:
     """Return the CPU seconds of each of these processes and of their descendants, by process ID."""
     parents, taken = {}, {}

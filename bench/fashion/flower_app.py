@@ -58,7 +58,7 @@ def evaluate(message: Message, context: Context) -> Message:
     return Message(RecordDict({"metrics": metrics}), reply_to=message)
 
 
-class _StrictFedAvg(FedAvg):
+class StrictFedAvg(FedAvg):
     """FedAvg that fails if a client does. Flower would continue with the others, and so do less work."""
 
     def aggregate_train(self, server_round: int, replies: Any) -> Any:
@@ -87,7 +87,7 @@ def main(grid: Grid, _: Context) -> None:
         time.sleep(0.05)
     with np.load(FIRST_WEIGHTS) as first:
         initial = ArrayRecord(list(first.values()))
-    strategy = _StrictFedAvg(min_train_nodes=count, min_evaluate_nodes=count, min_available_nodes=count)
+    strategy = StrictFedAvg(min_train_nodes=count, min_evaluate_nodes=count, min_available_nodes=count)
     strategy.start(grid, initial, run.rounds, evaluate_fn=lambda _, arrays: models.append(arrays.to_numpy_ndarrays()))
     for callback in on_last_model:
         callback()

@@ -23,7 +23,8 @@ from bench.namespace import only_loopback
 from bench.results import ROOT
 
 _PR_SET_CHILD_SUBREAPER = 36
-_SAMPLE_S = 1.0  # Reading the memory of a large process takes some milliseconds.
+_SAMPLE_S = 1.0
+_SAMPLING_SHARE = 0.02  # Memory is read less often if that would take more than this share of a core.
 _GRACE_S = 15.0
 _ALL_FRAMEWORKS = {"TF_CPP_MIN_LOG_LEVEL": "3", "TF_ENABLE_ONEDNN_OPTS": "1", "no_proxy": "localhost,127.0.0.1"}
 _OFFLINE_FLOWER = {
@@ -54,9 +55,12 @@ def measure(run: Run, flower_python: str | None, limit_s: float) -> dict[str, An
             (folder / "ray_bootstrap_config.yaml").write_text("provider: {type: local}\n")
             python = [*only_loopback(is_required=True), str(flower_python)]
             environment |= {**_OFFLINE_FLOWER, "HOME": temporary}
+        elif run.is_deployed:
+            python = [*only_loopback(is_required=True), *python]
+            environment |= _OFFLINE_FLOWER
         elif run.program == "tff":  # Its executor listens on all interfaces.
             python = [*only_loopback(), *python]
-        if run.program.startswith("flower"):
+        if run.program.startswith("flower") or run.is_deployed:
             subprocess.run([*python, "-c", _PREPARE], cwd=folder, env=environment, check=True, timeout=limit_s)
         if run.program in ("flower-app", "own-pytorch"):  # That environment may have fabric-fl from another checkout.
             environment |= python_path(ROOT)
@@ -95,8 +99,11 @@ def _follow(answers: IO[str]) -> dict[str, Any]:
     that it writes are merged into the returned dict.
     """
     began, own, busy, memory = time.monotonic(), _processor_seconds(), _busy_seconds(), 0
-    while not select.select([answers], [], [], _SAMPLE_S)[0]:
+    pause = _SAMPLE_S
+    while not select.select([answers], [], [], pause)[0]:
+        before = time.process_time()
         memory = max(memory, usage.current_memory(*_descendants()))
+        pause = max(_SAMPLE_S, (time.process_time() - before) / _SAMPLING_SHARE)
     seconds, own, busy = time.monotonic() - began, _processor_seconds() - own, _busy_seconds() - busy
     measured = {
         "seconds": round(seconds, 1),

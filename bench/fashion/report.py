@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from bench.fashion import summary
-from bench.fashion.runs import CONVERGENCE, PYTORCH_ROUNDS
+from bench.fashion.runs import CONVERGENCE, DEPLOYED, PYTORCH_ROUNDS
 from bench.fashion.summary import Saved
 from bench.results import ROOT, WHOLE_JOBS, replace_block, write_costs
 
@@ -16,16 +16,29 @@ FILE = WHOLE_JOBS
 _CONVERGENCE = "convergence.png"
 
 _HEADLINE = """\
-Ten organisations train on Fashion-MNIST, on two cores, with version {}. Only fabric-fl verifies and scores the rounds;
-it uses devnet, or Fabric where a row says so."""
-_WORKERS = """\
-Between measurements, the ratios of time can differ by a sixth. We tuned fabric-fl on these two jobs.
-[Measured](docs/measurements/measured.md) has the method and the command."""
+Only fabric-fl verifies and scores each round, and we tuned it on these jobs.
+[Measured](docs/measurements/measured.md) has the method."""
+_DEPLOYMENTS = """\
+## Deployments
+
+Five organisations train a small convolutional network on Fashion-MNIST with Keras, for ten rounds. Each has its own
+process, and all connections use TLS. fabric-fl has five peers, five served stores and three orderers."""
+_DEPLOYMENT_METHOD = """\
+The clock starts when the job is submitted, with the servers running, so each framework pays for importing TensorFlow.
+"Idle" is what those servers take between jobs. Rows with a range ran three times, in turns, and show medians.
+Compare the frameworks by the row with your own `fit`, which the others run, too.
+
+- **Against fabric-fl:** only it recomputes, scores, pays and keeps a ledger, and all its peers share the two cores.
+- **For fabric-fl:** there is no network delay, and a round needs three transactions in a row. The epochs are short,
+  which magnifies the cost of the process that Flower's current runtime starts for each message.
+
+Measured with version {version}, by `python -m bench.fashion deployed`."""
 _JOB = """\
-## Whole jobs
+## Simulations
 
 Ten organisations have uneven shares of Fashion-MNIST's 60,000 images. Only fabric-fl verifies the rounds, and it scores
-them unless they are masked. It runs on devnet, unless a row says otherwise."""
+them unless they are masked. It runs on devnet, unless a row says otherwise. The row for Hyperledger Fabric has ten
+peers, but only one orderer, and no served stores."""
 _JOBS = {
     "Keras": """\
 - **With Keras,** they train a small convolutional network for 20 rounds, as in
@@ -42,7 +55,7 @@ All runs of a job get the same cores, split, first weights and settings. Each or
 The simulations measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs.
 Accuracy is that on the 10,000 test images. A run is timed from the start of its program to its last model, with the
 peak memory of all its processes. Rows with a range ran three times, in turns, and show medians."""
-_SOURCE = "Measured with version {version}, at commit {commit!s:.8}, by `python -m bench.fashion targets`."
+_SOURCE = "Measured with version {version}, by `python -m bench.fashion targets`."
 _ALGORITHMS = """\
 With version {}, ten organisations trained a small convolutional network on Fashion-MNIST with plain SGD, for one epoch
 in each round, in [one run for each algorithm](../../bench/README.md#algorithms-for-uneven-organisations). The figures
@@ -64,12 +77,14 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
     readme, measured, models = [], [], []
+    if headline := summary.headline(saved):
+        readme = [f"{headline}\n{_HEADLINE}"]
+    if deployments := summary.deployments(saved):
+        measured = [_DEPLOYMENTS, deployments, _DEPLOYMENT_METHOD.format(**saved[DEPLOYED[0].key])]
     if runs := summary.compared(saved):
         _, conditions = next(iter(runs.values()))
-        if headline := summary.headline(saved):
-            readme = [_HEADLINE.format(conditions["version"]), f"{headline}\n{_WORKERS}"]
         jobs = "\n".join(dict.fromkeys(_JOBS[run.library] for run, _ in runs.values()))
-        measured = [_JOB, jobs, summary.comparison(saved), f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip()]
+        measured += [_JOB, jobs, summary.comparison(saved), f"{_JOB_METHOD} {summary.arguments(saved)}".rstrip()]
         measured += [summary.fabric_beside_devnet(saved), summary.over_seeds(saved), _SOURCE.format(**conditions)]
     if summary.has_convergence(saved):
         picture = f"![Accuracy by round of each algorithm](../pictures/{_CONVERGENCE})"
@@ -95,6 +110,13 @@ def write(file: Path) -> str:
             replace_block(ROOT / path, "fashion", text)
         write_costs()  # The commit whose figures the manual shows may have changed.
     pooled = summary.pooled_accuracy(saved)
-    tables = (summary.comparison, summary.headline, summary.targets, summary.fabric_beside_devnet, summary.over_seeds)
+    tables = (
+        summary.deployments,
+        summary.comparison,
+        summary.headline,
+        summary.targets,
+        summary.fabric_beside_devnet,
+        summary.over_seeds,
+    )
     others = (summary.convergence(saved), pooled and f"In one place: {pooled:.1%}")
     return "\n\n".join(filter(None, (*(table(saved) for table in tables), *others)))

@@ -15,6 +15,17 @@ from bench.fashion.data import Examples
 
 SEEDS = (0, 1, 2)
 FIRST_WEIGHTS = "first.npz"
+TOKENS = 100_000
+DEPLOYED_BUILT_IN, DEPLOYED_OWN_CODE = "deployed", "deployed-own-code"
+FLOWER_CLIENTS, FLOWER_RUNTIME, FLARE = "flower-clients", "flower-runtime", "flare"
+_FLOWER_PYTHON = "FLOWER_PYTHON"
+_SITES_PYTHONS = {
+    DEPLOYED_BUILT_IN: "",
+    DEPLOYED_OWN_CODE: _FLOWER_PYTHON,  # It then has the same TensorFlow as Flower's clients.
+    FLOWER_CLIENTS: _FLOWER_PYTHON,
+    FLOWER_RUNTIME: _FLOWER_PYTHON,
+    FLARE: "FLARE_PYTHON",
+}
 _VARIABLE = "FASHION_RUN"
 
 
@@ -59,7 +70,19 @@ class Run:
     @property
     def is_timed(self) -> bool:
         """Whether the tables show this run's time and memory, and not only its accuracy."""
-        return self.seed == SEEDS[0] and self.name in {run.name for run in COMPARISON}
+        return self.seed == SEEDS[0] and self.name in {run.name for run in (*COMPARISON, *DEPLOYED)}
+
+    @property
+    def is_deployed(self) -> bool:
+        """Whether each organisation has its own process, which connects with TLS."""
+        return self.program in _SITES_PYTHONS
+
+    @property
+    def python_variable(self) -> str:
+        """The environment variable that names the Python in which this run trains; "" if this one does."""
+        if self.needs_flower:
+            return "FLOWER_PYTORCH_PYTHON" if self.has_pytorch else _FLOWER_PYTHON
+        return _SITES_PYTHONS.get(self.program, "")
 
     @property
     def is_algorithm(self) -> bool:
@@ -78,7 +101,7 @@ class Run:
 
     @property
     def needs_flower(self) -> bool:
-        """Whether this run needs an environment that has Flower. Both runs with PyTorch use the same one."""
+        """Whether this simulation needs an environment that has Flower. Both runs with PyTorch use the same one."""
         return self.program in ("flower", "flower-app") or self.has_pytorch
 
     @property
@@ -131,7 +154,7 @@ TARGETS = (
     Run("own-pytorch", "fabric-fl, your own `fit`", "own-pytorch", rounds=PYTORCH_ROUNDS, times=3),
     Run("flower-pytorch", "Flower's simulation", "flower-pytorch", rounds=PYTORCH_ROUNDS, times=3),
 )
-"""The runs of the README's table. They count only if they were measured in turns, at one Git commit."""
+"""The main simulations. They count only if they were measured in turns, at one Git commit."""
 COMPARISON = (
     *TARGETS,
     _TFF,
@@ -140,6 +163,17 @@ COMPARISON = (
     Run("masked", "fabric-fl, built-in training, masked", fields={"masking": {"groups": 1}}),
     Run("keras", "all images in one place", "pooled", times=3),
     *(replace(run, seed=seed, times=1) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
+)
+
+DEPLOYED = tuple(
+    Run(name, label, name, engine=engine, has_processes=False, rounds=10, organisations=5, times=times)
+    for name, label, engine, times in (
+        (DEPLOYED_BUILT_IN, "fabric-fl on Fabric, built-in training", "fabric", 3),
+        (DEPLOYED_OWN_CODE, "fabric-fl on Fabric, your own `fit`", "fabric", 3),
+        (FLOWER_CLIENTS, "Flower's deprecated lasting clients", "", 3),
+        (FLARE, "NVIDIA FLARE", "", 3),
+        (FLOWER_RUNTIME, "Flower's current runtime, tuned", "", 1),
+    )
 )
 
 CONVERGENCE_ROUNDS = {"dirichlet": 100, "two-classes": 70}
@@ -181,4 +215,4 @@ CONVERGENCE = (
     *_algorithms("two-classes", 0.03, scaffold_rate=0.01),
 )
 
-SERIES = {"targets": TARGETS, "comparison": COMPARISON, "convergence": CONVERGENCE}
+SERIES = {"targets": TARGETS, "comparison": COMPARISON, "deployed": DEPLOYED, "convergence": CONVERGENCE}

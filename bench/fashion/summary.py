@@ -12,7 +12,17 @@ from statistics import fmean, median
 from typing import Any
 
 from bench.fashion.data import BATCH_SIZE
-from bench.fashion.runs import COMPARISON, CONVERGENCE, SEEDS, TARGETS, Run
+from bench.fashion.runs import (
+    COMPARISON,
+    CONVERGENCE,
+    DEPLOYED,
+    DEPLOYED_OWN_CODE,
+    FLARE,
+    FLOWER_CLIENTS,
+    SEEDS,
+    TARGETS,
+    Run,
+)
 from bench.results import markdown_table
 
 Saved = Mapping[str, Mapping[str, Any]]
@@ -21,7 +31,7 @@ Saved = Mapping[str, Mapping[str, Any]]
 SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
 _COSTS = ("seconds", "processor_seconds", "megabytes")
-_TIME_TARGETS = {"fabric-fl": 0.75, "own-code": 0.9, "own-pytorch": 1.05}
+_TIME_TARGETS = {"fabric-fl": 0.6, "fabric": 1.35, "own-code": 0.9, "own-pytorch": 1.05}
 _ACCURACY_POINTS = 0.5
 
 
@@ -44,7 +54,7 @@ def _of_one_commit(saved: Saved) -> Saved:
 
 
 def _beside_flower(saved: Saved) -> list[tuple[Run, Mapping[str, Any], Run, Mapping[str, Any]]]:
-    """Return each run of fabric-fl in the README's table with its results, and Flower's run of the same job."""
+    """Return each run of fabric-fl among the main simulations with its results, and Flower's run of the same job."""
     runs = [pair for name, pair in compared(saved).items() if name in {run.name for run in TARGETS}]
     flower = {run.library: (run, record) for run, record in runs if "fabric-fl" not in run.label}
     return [(run, own, *flower[run.library]) for run, own in runs if "fabric-fl" in run.label and run.library in flower]
@@ -73,16 +83,48 @@ def has_convergence(saved: Saved) -> bool:
 
 
 def headline(saved: Saved) -> str:
-    """Return the README's table of time and memory relative to Flower's simulation, and a sentence on accuracy."""
-    if not (pairs := _beside_flower(saved)):
-        return ""
+    """Return the README's sentences on time relative to other frameworks, with the figures that are worst for us."""
+    sentences = []
+    if runs := _deployed(saved):
+        ours = median(runs[DEPLOYED_OWN_CODE]["seconds"])
+        flower, flare = (ours / median(runs[name]["seconds"]) for name in (FLOWER_CLIENTS, FLARE))
+        sentences.append(
+            f"Deployed on Fabric, a Keras job takes {flower:.2f} times as long as with Flower's quickest clients, and "
+            f"{flare:.2f} times as long as with NVIDIA FLARE."
+        )
+    ratios = {run.name: ours["seconds"] / theirs["seconds"] for run, ours, _, theirs in _beside_flower(saved)}
+    if (fabric := ratios.pop("fabric", None)) and ratios:
+        sentences.append(
+            f"In a simulation, a job takes {min(ratios.values()):.2f} to {max(ratios.values()):.2f} of Flower's time "
+            f"on devnet, and {fabric:.2f} on Fabric."
+        )
+    return "\n".join(sentences)
+
+
+def _deployed(saved: Saved) -> Saved:
+    """Return the deployments' results by name; none unless all were measured, and at one Git commit.
+
+    Flower's current runtime is slow in short rounds, so it would mislead without the two quicker frameworks.
+    """
+    runs = {run.name: saved[run.key] for run in DEPLOYED if run.key in saved}
+    return runs if len(runs) == len(DEPLOYED) and len({run["commit"] for run in runs.values()}) == 1 else {}
+
+
+def deployments(saved: Saved) -> str:
+    """Return a Markdown table of each deployment's accuracy, time and processor time."""
     rows = [
-        (_name(run), *(f"{ours[cost] / theirs[cost]:.2f}" for cost in ("seconds", "megabytes")))
-        for run, ours, _, theirs in pairs
+        (
+            run.label,
+            f"{_last_accuracy(record):.1%}",
+            _duration(record["seconds"]),
+            f"{median(record['first_model_seconds']):.0f} s",
+            f"{median(record['processor_seconds']):.0f} s",
+            f"{median(record['idle_cores']):.2f}" if "idle_cores" in record else "",
+        )
+        for run, record in zip(DEPLOYED, _deployed(saved).values(), strict=False)
     ]
-    points = max(100 * abs(_last_accuracy(ours) - _last_accuracy(theirs)) for _, ours, _, theirs in pairs)
-    table = markdown_table(("", "time ÷ Flower's", "memory ÷ Flower's"), rows)
-    return f"{table}\n\nThe accuracies differ from Flower's by up to {points:.2f} points."
+    headings = ("", "accuracy", "last model", "first model", "processor time", "idle, in cores")
+    return markdown_table(headings, rows) if rows else ""
 
 
 def comparison(saved: Saved) -> str:

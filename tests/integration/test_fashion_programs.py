@@ -8,6 +8,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from fabric_programs import skip_without_fabric
 from soaking import SOAKING
 
 from fabric_fl.learning.tff.runtime import tensorflow
@@ -49,6 +50,20 @@ def test_a_run_is_measured_once_and_saved(folder):
     saved = json.loads((folder / "runs.json").read_text())["fabric-fl/dirichlet/0"]
     assert len(saved["accuracy"]) == 1
     assert saved["megabytes"][0] > 200  # TensorFlow alone takes that much.
+
+
+@pytest.mark.fabric
+@skip_without_fabric
+def test_a_deployment_on_fabric_is_timed_from_its_submission(folder):
+    command = [sys.executable, "-m", "bench.fashion", "deployed", "--only", "deployed", "--rounds", "2"]
+    command += ["--organisations", "3", "--times", "1", "--folder", str(folder), "--results", str(folder / "runs.json")]
+
+    ended = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+
+    assert ended.returncode == 0, ended.stderr
+    saved = json.loads((folder / "runs.json").read_text())["deployed/dirichlet/0"]
+    assert 0 < saved["first_model_seconds"][0] < saved["seconds"][0]
+    assert saved["idle_cores"][0] > 0
 
 
 def test_a_run_ends_at_its_time_limit(folder):

@@ -10,7 +10,7 @@ from bench import results
 from bench.fashion import __main__ as command
 from bench.fashion import data, report
 from bench.fashion.meter import has_usual_garbage_collection
-from bench.fashion.runs import COMPARISON, CONVERGENCE
+from bench.fashion.runs import COMPARISON, CONVERGENCE, DEPLOYED
 
 LABELS = np.arange(3000) % 10
 
@@ -27,7 +27,7 @@ def test_a_split_gives_each_image_to_one_organisation(split, organisations):
 
 def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
     saved = report.read(report.FILE)
-    settings = {run.key: run.settings for run in (*COMPARISON, *CONVERGENCE)}
+    settings = {run.key: run.settings for run in (*COMPARISON, *CONVERGENCE, *DEPLOYED)}
 
     assert [key for key, record in saved.items() if record["settings"] != settings.get(key)] == []
     for path, text in report.blocks(saved).items():
@@ -50,11 +50,10 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
 
     printed, pages = report.write(file), report.blocks(report.read(file))
 
-    assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.75) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
+    assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.6, **missed**) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
     assert "| Keras: fabric-fl, your own `fit` | 0.88 (≤ 0.9) |" in printed
     assert "| PyTorch: fabric-fl, your own `fit` | 1.10 (≤ 1.05, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
-    assert re.findall(r"\| ([\d.]+) \| 1.00 \|", pages["README.md"]) == ["0.75", "0.88", "0.88", "1.88", "1.10"]
-    assert "differ from Flower's by up to 1.20 points" in pages["README.md"]
+    assert re.findall(r"\d\.\d\d", pages["README.md"]) == ["0.75", "1.10", "1.88"]
     assert (
         "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times"
         in pages["docs/measurements/measured.md"]
@@ -70,6 +69,21 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/measurements/algorithms.md"]
     assert "With two classes each, FedAdam was the best" in pages["docs/measurements/algorithms.md"]
     assert [path.name for path in tmp_path.glob("*.png")] == ["convergence.png"]
+
+
+def test_deployments_are_shown_only_together():
+    saved, seconds = {}, {"deployed-own-code": [130, 120, 90], "flower-clients": [80], "flare": [150]}
+    for run in reversed(DEPLOYED):
+        assert not any(report.blocks(saved).values())
+        saved[run.key] = {"seconds": seconds.get(run.name, [500]), "accuracy": [0.8], "commit": "a", "version": "1.2"}
+        saved[run.key] |= {"first_model_seconds": [30], "processor_seconds": [200], "idle_cores": [0.125, 0.3, 0.1]}
+
+    pages = report.blocks(saved)
+
+    assert re.findall(r"\d\.\d\d", pages["README.md"]) == ["1.50", "0.80"]
+    assert "own `fit` | 80.0% | 120 s (90 to 130) | 30 s | 200 s | 0.12 |" in pages["docs/measurements/measured.md"]
+    saved[DEPLOYED[-1].key]["commit"] = "b"
+    assert not any(report.blocks(saved).values())
 
 
 def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diverged():

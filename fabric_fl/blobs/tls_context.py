@@ -8,6 +8,7 @@ import threading
 from collections.abc import Iterable
 from contextlib import suppress
 from functools import lru_cache
+from itertools import chain
 from pathlib import Path
 
 _CA_FILE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")  # OpenSSL itself reads SSL_CERT_FILE.
@@ -26,7 +27,8 @@ def client_context(
     """
     pairs, system = tuple(identities), ssl.get_default_verify_paths()
     bundles = frozenset(filter(None, map(os.environ.get, _CA_FILE_VARIABLES))) - {system.cafile}
-    files = [*(file for pair in pairs for file in pair), *sorted(bundles), *filter(None, system[:2])]
+    system_files = [path for path in (system.cafile, system.capath) if path]
+    files: list[str | Path] = [*chain.from_iterable(pairs), *sorted(bundles), *system_files]
     with _creating:
         return _context(frozenset(roots), pairs, bundles if has_usual_roots else None, tuple(map(_version, files)))
 

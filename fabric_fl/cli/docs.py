@@ -25,7 +25,7 @@ def contents() -> dict[str, list[str]]:
     import yaml
 
     shipped = _PACKAGE / "docs" / "site.yml"
-    settings = shipped if shipped.is_file() else _PACKAGE.parent / "manual" / "site.yml"
+    settings = shipped if shipped.is_file() else _PACKAGE.parent / "docs" / "generator" / "site.yml"
     names = {f"{file.parent.name}/{file.name}": name for name, file in pages().items()}
     return {
         title: [names[path] for path in _paths(entries) if path in names]  # The site also has generated pages.

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from fabric_fl._text import duration
+from fabric_fl._util.text import duration
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of, joined
 from fabric_fl.ledger.status import TaskStatus

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from soaking import SOAKING
 
-from demo.bytecode import IMPORTS
+from examples.demo.bytecode import IMPORTS
 
 ROOT = Path(__file__).parent.parent.parent
 
@@ -27,7 +27,7 @@ pytestmark = pytest.mark.timeout(900)
 @contextmanager
 def started(home: Path, output: Path, *options: str) -> Iterator[subprocess.Popen[str]]:
     """Start the demo in a process group of its own, as a terminal does, and end it if it has not ended itself."""
-    command = [sys.executable, "-m", "demo", "--home", str(home), "--output", str(output), *options]
+    command = [sys.executable, "-m", "examples.demo", "--home", str(home), "--output", str(output), *options]
     with subprocess.Popen(
         command,
         cwd=ROOT,
@@ -172,7 +172,7 @@ except BaseException:
 """
 IMPORTING = """
 import time
-from demo import interrupt
+from examples.demo import interrupt
 interrupt.listen()
 try:
     import swallowing

@@ -22,13 +22,13 @@ import s3
 from plants import point_at
 from soaking import SOAKING
 
+from docs.generator.links import linked
 from fabric_fl import network
 from fabric_fl.cli.apps.new import templates
 from fabric_fl.devices import DeviceTrainer
 from fabric_fl.devices.enrolment import add_device
 from fabric_fl.extras import EXTRAS, tff_platform_problem
 from fabric_fl.learning import TrainingTask, describe_mlp
-from manual.links import linked
 
 ROOT = Path(__file__).parents[2]
 UV = Path(sys.executable).with_name("uv")

@@ -57,7 +57,7 @@ def python(root: Path) -> dict[str, dict]:
 def documented(root: Path) -> Iterator[tuple[str, str]]:
     """Yield what README, docs, examples and demo import."""
     files = [root / "README.md", *(root / "docs").rglob("*.md"), *(root / "examples").rglob("*.py")]
-    for file in [*files, *(root / "demo").glob("*.py")]:
+    for file in [*files, *(root / "demo").glob("*.py")]:  # Up to 0.8.0, the demo was not among the examples.
         for module, names in DOCUMENTED.findall(file.read_text()):
             yield from ((module, name.split(" as ")[0].strip()) for name in names.split(",") if name.strip())
 

@@ -29,7 +29,7 @@ from source_statements import statements
 ROOT = Path(__file__).parents[2]
 LIMIT_S = 120
 """The processor time for the tests that are chosen by rank."""
-_SOURCES = (*PRODUCT, "demo", "bench", "tests")
+_SOURCES = (*PRODUCT, "examples/demo", "bench", "tests")
 _ROOTS = ("chaincode", "device")  # where packages are looked for beside the project's folder
 
 

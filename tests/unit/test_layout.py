@@ -22,7 +22,7 @@ ROOT = Path(__file__).parents[2]
 # make tells its children that it is their parent, and they print more then; these tests may run under `make test`
 BY_HAND = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "MFLAGS"))}
 PACKAGES = ("fabric_fl", "fl_chaincode", "hlf", "fabric_ccaas", "fl_device")
-OURS = ("fabric_fl", "hlf", "chaincode", "device", "network", "examples", "demo", "bench", "docs", "manual", "tests")
+OURS = ("fabric_fl", "hlf", "chaincode", "device", "network", "examples", "bench", "docs", "tests")
 
 
 def project(path: str = "pyproject.toml") -> dict:
@@ -243,7 +243,7 @@ def test_every_source_file_that_a_page_names_without_its_whole_path_is_there(pag
 
 def test_every_name_that_tests_and_benchmarks_import_exists():
     """Many of them run only with Fabric's binaries, and would reveal a moved name much later."""
-    for folder in ("tests", "bench", "demo", "examples"):
+    for folder in ("tests", "bench", "examples"):
         for file in {*(ROOT / folder).rglob("*.py")} - {*ROOT.glob("tests/libraries/flower_*")}:  # These need flwr.
             for node in statements(ast.parse(file.read_text())):
                 ours = isinstance(node, ast.ImportFrom) and (node.module or "").split(".")[0] in PACKAGES

@@ -9,6 +9,9 @@ import pytest
 import yaml
 
 import fabric_fl as fl
+from docs.generator import links, reference
+from docs.generator.fields import PAGE, updated_page
+from docs.generator.text import block, escaped, with_columns_marked
 from fabric_fl.cli import docs
 from fabric_fl.cli.participant import participant
 from fabric_fl.cli.support.error_codes import codes
@@ -18,9 +21,6 @@ from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.dp_calibration import DELTA
 from fabric_fl.tasks.taskfields import FIELDS, with_defaults
 from fl_chaincode.reference import describe
-from manual import links, reference
-from manual.fields import PAGE, updated_page
-from manual.text import block, escaped, with_columns_marked
 
 pytestmark = pytest.mark.text
 
@@ -96,7 +96,7 @@ def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
 
 
 def test_every_page_has_its_own_name_and_is_in_the_navigation_and_the_index():
-    navigation = json.dumps(yaml.safe_load((ROOT / "manual/site.yml").read_text())["nav"])
+    navigation = json.dumps(yaml.safe_load((ROOT / "docs/generator/site.yml").read_text())["nav"])
     paths = {page.relative_to(ROOT / "docs").as_posix() for page in ROOT.glob("docs/**/*.md")} - {"README.md"}
     listed = set(links.linked("README.md", (ROOT / "docs/README.md").read_text()))
 
@@ -123,7 +123,7 @@ def test_the_reference_has_every_call_command_field_function_and_error():
     assert {f"### {name}:{each['name']}" for name, part in contracts for each in part["transactions"]} <= lines
     assert {f"## {code}" for code in codes()} <= lines
     assert all(f"| `{name}` |" in PAGE.read_text() for name in FIELDS)
-    assert PAGE.read_text() == updated_page(), "run `python -m manual.fields`"
+    assert PAGE.read_text() == updated_page(), "run `python -m docs.generator.fields`"
 
 
 def test_the_changelog_names_each_released_commit():

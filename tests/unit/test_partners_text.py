@@ -21,8 +21,8 @@ from studies import run, schema, tables_of, told_in_threes
 from unit.web.test_routes_and_roles import settings
 from visitors import Visitor
 
-from fabric_fl._command_text import command_line, last_argument, with_options
-from fabric_fl._terminal import json_text
+from fabric_fl._util.command_text import command_line, last_argument, with_options
+from fabric_fl._util.terminal import json_text
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.blobs import BlobStore
 from fabric_fl.cli.support.live_output import LiveLines

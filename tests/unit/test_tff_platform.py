@@ -42,7 +42,7 @@ def test_an_installation_that_exists_is_used_with_any_glibc(monkeypatch):
 
 @pytest.mark.usefixtures("rhel_8")
 def test_no_advice_names_another_python_if_that_would_not_help(monkeypatch):
-    from demo.gardens import _how_to_get_tff
+    from examples.demo.gardens import _how_to_get_tff
 
     monkeypatch.setattr("fabric_fl.cli.doctor._run_network_checks", lambda *_: ())
     doctor = CliRunner().invoke(main, ["doctor"])

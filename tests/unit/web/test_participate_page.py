@@ -22,7 +22,7 @@ from fabric_fl.jobs.lock import job_lock
 from fabric_fl.jobs.supervisor import NEEDS_PERSON, WAITING
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
-from fabric_fl.tabular.counts_task import counting_spec
+from fabric_fl.tasks.tabular.counts_task import counting_spec
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.saved_data_options import SavedDataOptions

@@ -1,0 +1,78 @@
+"""Create the preliminary task that sums all organisations' column histograms, and add them to the main task's draft.
+
+The histograms are the initial counts, from which the main task's scaling follows.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from fabric_fl.aggregation import encode
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.data import DataSpec
+from fabric_fl.data.schema import Number, Schema
+from fabric_fl.errors import FabricFLError
+from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.taskgroup import Question, require_not_ended
+from fabric_fl.models import CommittedModels
+from fabric_fl.tasks.create import raise_if_warning_is_error
+from fabric_fl.tasks.tabular.counts_task import counting_spec, describe_counts, totals_of
+from fabric_fl.tasks.taskfile import TaskDraft
+
+
+def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
+    """Return a task draft completed with histograms of all organisations' columns; None until these are committed.
+
+    The histograms (initial counts) determine how numeric columns are standardised. They come from a preliminary
+    counting task, which the first call creates. A draft is returned unchanged if it has no schema, is a linked
+    analysis, already has counts (as a copy of another task does), or has a schema that says how all numbers are scaled.
+
+    Raises:
+        LedgerRefused: The contract refuses the counting task.
+        WarningError: The user has made one of the task's warnings an error. No counting task is created.
+        FabricFLError: The counts are for another schema, or the model cannot be built from them.
+    """
+    if "data" not in draft.spec:
+        return draft
+    terms = DataSpec.from_text(draft.spec["data"])
+    if terms.crossing is not None or terms.counts is not None or _scaled_by_schema(draft, terms.schema):
+        return draft
+    schema = terms.schema
+    task = Question(ledger, draft.spec["id"]).counts  # This also finds a task that an earlier version created.
+    if task is None:
+        raise_if_warning_is_error(draft)
+        version = kind_of(draft.spec["model"]["kind"]).counts
+        described = describe_counts(schema, version)
+        spec = counting_spec(draft.spec, described.to_spec(store.put(encode(described.initial))), schema, version)
+        task = ledger.create_task(spec | {"data": terms.uncounted.to_text()})
+    name = task.id
+    if task.data != terms.uncounted.to_text():
+        raise FabricFLError(
+            f"the initial counts of {name} are for other columns than {draft.spec['id']} now has",
+            code="FL-DATA-COUNTED",
+            remedy="Give the task another id in its file: the records are then counted again. Or restore the earlier "
+            "schema.",
+        )
+    newest = ledger.latest_model(name)
+    require_not_ended(ledger, task)
+    if not newest.j:  # Model 0 is the initial one, so no counts are committed yet.
+        return None
+    totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
+    return draft.with_terms(replace(terms, counts=totals, counted=name))
+
+
+def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
+    """Return whether a task can skip the preliminary task that computes histograms of all organisations' columns.
+
+    A neural network needs the histograms only to standardise numeric columns, so it can skip them if the schema gives
+    each such column a typical range (`usual`) to standardise by. A schema without numeric columns needs no scaling. Its
+    histograms are still computed, as a summary of the data, unless the task uses differential privacy.
+    """
+    if not kind_of(draft.spec["model"]["kind"]).metrics:  # Kinds without training metrics, such as analyses, need them.
+        return False
+    numbers = any(isinstance(column, Number) for column in schema.columns)
+    return not schema.unscaled and (numbers or "privacy" in draft.spec)
+
+
+counted = count_data  # the name in earlier versions

@@ -21,6 +21,7 @@ import subprocess
 import sys
 import tempfile
 import xml.etree.ElementTree as ET
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -89,10 +90,10 @@ def main() -> int:
     if unknown := [name for name in asked if name not in (*SUITES, DEMO)]:
         print(f"no suite is named {', '.join(unknown)}; there are {', '.join([*SUITES, DEMO])}", file=sys.stderr)
         return 2
-    run = made(asked)
+    run, checks = made(asked)
     before = json.loads(RECORD.read_text())["runs"]
     minor = minor_version(run["versions"]["Hyperledger Fabric"])
-    return write({"runs": dict(sorted({**before, minor: run}.items()))}, run["checks"])
+    return write({"runs": dict(sorted({**before, minor: run}.items()))}, checks)
 
 
 def deployment() -> int:
@@ -144,8 +145,8 @@ def write(changes: dict[str, Any], checks: list[dict]) -> int:
     return 1 if failed else 0
 
 
-def made(asked: list[str]) -> dict[str, Any]:
-    """Run suites on the programs that are found, and return what happened."""
+def made(asked: list[str]) -> tuple[dict[str, Any], list[dict]]:
+    """Run suites on the programs that are found, and return the run's record and all its checks."""
     before, contract = tree(), rules_digest()
     checks: list[dict] = []
     demos: dict[str, list[str]] = {}
@@ -159,7 +160,7 @@ def made(asked: list[str]) -> dict[str, Any]:
             checks.append({"suite": DEMO, "check": "the same digests on both engines", "outcome": outcome(equal)})
     compared = {"numpy task": digests(checks), DEMO: demos}
     kept = {"contract": contract, "digests": {name: digests for name, digests in compared.items() if digests}}
-    return kept | described(before, checks, versions())
+    return kept | described(before, checks, versions()), checks
 
 
 def described(before: tuple[str, str], checks: list[dict], tested: dict[str, str]) -> dict[str, Any]:
@@ -173,7 +174,7 @@ def described(before: tuple[str, str], checks: list[dict], tested: dict[str, str
         "versions": tested,
         "machine": f"{platform.system()} {platform.machine()}, {os.cpu_count()} cores",
         "summary": summary(checks),
-        "checks": checks,
+        "checks": [check for check in checks if check["outcome"] != "passed"],
     }
 
 
@@ -246,7 +247,7 @@ def table(record: dict[str, Any]) -> str:
         rows.append(f"| Docker | {tested_in_docker(parts)} | Engine 20.10 and newer, with Compose 2 and newer |")
     if run := record.get("deployment"):
         tested = f"{which_code([run])}: a real systemd, and the chart's pod in the image's contents; no kubelet"
-        rows.append(f"| Deployment | {tested}{shortfall(run['checks'])} | systemd and Kubernetes |")
+        rows.append(f"| Deployment | {tested}{shortfall([run])} | systemd and Kubernetes |")
     failures = [line for run in runs for line in said(run)]
     return "\n".join(
         [
@@ -254,7 +255,7 @@ def table(record: dict[str, Any]) -> str:
             "",
             *([*failures, ""] if failures else []),
             which_contract(runs, rules_digest()),
-            "[The record](../compatibility.json) has each check, and says which were skipped, and why.",
+            "[The record](../compatibility.json) has the totals, and says which checks were skipped, and why.",
             "devnet [differs from Fabric](../reference/devnet.md#what-is-different) in some respects.",
             "",
         ]
@@ -271,10 +272,9 @@ def tested_in_docker(parts: dict[str, Any]) -> str:
     text = "Engine {}, with images of Fabric {Hyperledger Fabric} that were {Fabric's images}"
     used = [run["versions"] for run in parts.values()]
     tested = "; ".join(dict.fromkeys(text.format(minor_version(each["Docker Engine"]), **each) for each in used))
-    checks = [check for run in parts.values() for check in run["checks"]]
     lacking = ", ".join(part for part in DOCKER_PARTS if part not in parts)
     untested = "[no Docker Desktop or ARM64](../operate/docker.md#what-was-tested)"
-    said = f"{which_code(parts.values())}: {tested}; {untested}{shortfall(checks)}"
+    said = f"{which_code(parts.values())}: {tested}; {untested}{shortfall(parts.values())}"
     return said + f". These parts of `make test-docker` have no finished run: {lacking}" * bool(lacking)
 
 
@@ -283,12 +283,17 @@ def which_code(runs: Iterable[dict[str, Any]]) -> str:
     return "fabric-fl " + " and ".join(dict.fromkeys(run["fabric-fl"] for run in runs))
 
 
-def shortfall(checks: list[dict]) -> str:
+def totals(runs: Iterable[dict[str, Any]]) -> Counter[str]:
+    """Return how many checks of these runs had each outcome."""
+    return sum((Counter(each) for run in runs for each in run["summary"].values()), Counter())
+
+
+def shortfall(runs: Iterable[dict[str, Any]]) -> str:
     """Return what a row of the page's table adds about checks that failed or were skipped."""
-    outcomes = [check["outcome"] for check in checks]
-    if "failed" in outcomes:
-        return f". **{len(outcomes) - outcomes.count('passed')} of {len(outcomes)} checks did not pass**"
-    return ". Some checks were skipped" if "skipped" in outcomes else ""
+    counts = totals(runs)
+    if counts["failed"]:
+        return f". **{counts.total() - counts['passed']} of {counts.total()} checks did not pass**"
+    return ". Some checks were skipped" if counts["skipped"] else ""
 
 
 def which_contract(runs: list[dict[str, Any]], present: str) -> str:
@@ -301,10 +306,7 @@ def which_contract(runs: list[dict[str, Any]], present: str) -> str:
 
 def said(run: dict[str, Any]) -> list[str]:
     """Return what the page says of the run on one version: nothing where every check passed."""
-    counts: dict[str, int] = {}
-    for each in run["summary"].values():
-        for name, count in each.items():
-            counts[name] = counts.get(name, 0) + count
+    counts = totals([run])
     skipped = sorted({check["reason"] for check in run["checks"] if "reason" in check})
     total = sum(counts.values()) - counts.get("skipped", 0)
     failed = total - counts.get("passed", 0)

@@ -1,4 +1,4 @@
-"""A pytest plugin for `make soak`: bench/soak.json tells which tests ran, how often, with which seeds, on which commit.
+"""A pytest plugin for `make soak`: build/soak.json tells which tests ran, how often, with which seeds, on which commit.
 
 A test says how often it does what it does with ``record_property("count", …)``, names its seed where it has one of its
 own, and adds what it measured in the same way; for properties (hypothesis) count and seed are known. A test that is
@@ -113,7 +113,7 @@ def pytest_runtest_call(item: pytest.Item) -> None:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--soak-report", default=ROOT / "bench" / "soak.json", help="where to write the report")
+    parser.addoption("--soak-report", default=ROOT / "build" / "soak.json", help="where to write the report")
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -1,41 +1,28 @@
-"""bench/README.md shows what was measured."""
+"""The manual shows what was measured."""
 
 import json
 import re
-from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
 from bench import costs, large_model, lines, many, results
 
-PAGE = Path(__file__).parents[2] / "bench" / "README.md"
-
 
 def test_the_page_shows_the_results_that_are_committed():
-    assert results.block("bench", results.page_table()) in PAGE.read_text()
     assert results.block("costs", results.cost_tables()) in results.MANUAL.read_text()
     for name, text in results.large_model_tables().items():
         assert results.block(name, text) in results.LARGE_MODELS.read_text()
     assert results.block("old export", results.old_export_table()) in results.VERIFICATION.read_text()
 
 
-def test_the_page_shows_only_results_of_the_manuals_commit_and_names_it(tmp_path, monkeypatch):
+def test_saved_results_are_listed_by_their_commit(tmp_path, monkeypatch):
     monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
-    monkeypatch.setattr(results, "_SHOWN", ("a", "b"))
-    monkeypatch.setattr(results, "manual_commit", lambda: "present")
     monkeypatch.setattr(results, "run_conditions", lambda: {"commit": "earlier"})
     results.save("first", [results.Result("a", 1.5, 1)])
-    assert results.page_table() == ""
-
     monkeypatch.setattr(results, "run_conditions", lambda: {"commit": "present"})
     results.save("second", [results.Result("b", 2, unit="ms", note="median"), results.Result("c", 3)])
 
-    assert results.page_table().splitlines()[2:] == [
-        "| b | 2 ms | median |",
-        "",
-        "All rows were measured at commit present.",
-    ]
     earlier, present = results.table().split("At commit present:")
     assert earlier.startswith("At commit earlier:")
     assert "| a | 1.5 | ≤ 1 | **missed** |" in earlier

@@ -75,9 +75,7 @@ def test_the_tests_on_docker_name_all_that_is_missing_in_one_line(tmp_path, monk
     ("other", "said"), [("failed", "**1 of 2 checks did not pass**"), ("skipped", "Some checks were skipped")]
 )
 def test_the_table_says_if_a_check_of_the_deployment_has_not_passed(other, said):
-    checks = [{"outcome": "passed"}, {"outcome": other}]
-
-    run = {"checks": checks, "fabric-fl": "1.2.0", "commit": "0123456789"}
+    run = {"summary": {"deployment": {"passed": 1, other: 1}}, "fabric-fl": "1.2.0", "commit": "0123456789"}
 
     table = compatibility.table({"runs": {}, "deployment": run})
 

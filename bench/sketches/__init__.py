@@ -1,1 +1,0 @@
-"""Experiment: can masked updates be scored and paid from random projections (sketches), and what do those leak?"""

@@ -40,15 +40,28 @@ State = Mapping[str, Float64]
 
 
 class ServerStep(Protocol):
-    """The interface of a server optimiser. `slots` names the arrays that it keeps between rounds, including `w`."""
+    """The interface of a server optimiser.
+
+    Attributes:
+        slots: The sorted names of the arrays that it keeps between rounds, including `w`.
+        has_plain_momentum: Whether it adds a share of its last step to the next without rescaling it. That hides the
+            trace of a member's records in its updates, so validators do not look for idle members.
+    """
 
     slots: ClassVar[tuple[str, ...]]
+    has_plain_momentum: ClassVar[bool]
 
     def init(self, weights: Float64) -> State:
         """Return the server optimiser's state before the first round, given the initial weights."""
 
     def apply(self, state: State, d: Float64) -> State:
         """Return the state after one step along the mean update `d`. The caller must check for overflow."""
+
+    def as_tff(self, optimizers: Any) -> Any:
+        """Return the same step from the module `tff.learning.optimizers`, or None if that has none.
+
+        A subclass does not inherit this, because its arithmetic differs. See `tff_optimizer`.
+        """
 
 
 @dataclass(frozen=True)
@@ -57,6 +70,7 @@ class FedAvg:
 
     learning_rate: float
     slots: ClassVar[tuple[str, ...]] = ("w",)
+    has_plain_momentum: ClassVar[bool] = False
 
     def init(self, weights: Float64) -> State:
         """Return the optimiser's initial state, which holds only the weights."""
@@ -67,6 +81,10 @@ class FedAvg:
         with np.errstate(all="ignore"):
             step = d if self.learning_rate == 1.0 else self.learning_rate * d
             return {"w": state["w"] - step}
+
+    def as_tff(self, optimizers: Any) -> Any:
+        """Return TFF's SGD."""
+        return optimizers.build_sgdm(self.learning_rate)
 
 
 @dataclass(frozen=True)
@@ -79,6 +97,7 @@ class FedAvgM:
     learning_rate: float
     momentum: float
     slots: ClassVar[tuple[str, ...]] = ("m", "w")
+    has_plain_momentum: ClassVar[bool] = True
 
     def init(self, weights: Float64) -> State:
         """Return the optimiser's initial state: the weights and zero momentum."""
@@ -90,6 +109,10 @@ class FedAvgM:
             m = self.momentum * state["m"]
             m += d
             return {"m": m, "w": state["w"] - self.learning_rate * m}
+
+    def as_tff(self, optimizers: Any) -> Any:
+        """Return TFF's SGD with momentum."""
+        return optimizers.build_sgdm(self.learning_rate, self.momentum)
 
 
 @dataclass(frozen=True)
@@ -106,6 +129,7 @@ class FedAdagrad:
     epsilon: float
     initial_preconditioner_value: float
     slots: ClassVar[tuple[str, ...]] = ("v", "w")
+    has_plain_momentum: ClassVar[bool] = False
 
     def init(self, weights: Float64) -> State:
         """Return the optimiser's initial state: the weights and the starting value of the sum of squared updates."""
@@ -116,6 +140,10 @@ class FedAdagrad:
         with np.errstate(all="ignore"):
             v = state["v"] + d * d
             return {"v": v, "w": _adaptive_step(state["w"], d, v, self.learning_rate, self.epsilon)}
+
+    def as_tff(self, optimizers: Any) -> Any:
+        """Return TFF's Adagrad without an epsilon, which TFF would put under the square root."""
+        return optimizers.build_adagrad(self.learning_rate, self.initial_preconditioner_value, epsilon=0.0)
 
 
 @dataclass(frozen=True)
@@ -135,6 +163,7 @@ class FedAdam:
     epsilon: float
     initial_preconditioner_value: float
     slots: ClassVar[tuple[str, ...]] = ("m", "v", "w")
+    has_plain_momentum: ClassVar[bool] = False
 
     def init(self, weights: Float64) -> State:
         """Return the optimiser's initial state: the weights, a zero first moment and the initial second moment."""
@@ -148,6 +177,10 @@ class FedAdam:
             v = _exponential_moving_average(self.beta_2, state["v"], d * d)
             return {"m": m, "v": v, "w": _adaptive_step(state["w"], m, v, self.learning_rate, self.epsilon)}
 
+    def as_tff(self, optimizers: Any) -> Any:
+        """Return TFF's Adam."""
+        return optimizers.build_adam(self.learning_rate, self.beta_1, self.beta_2, self.epsilon)
+
 
 @dataclass(frozen=True)
 class FedYogi(FedAdam):
@@ -156,6 +189,8 @@ class FedYogi(FedAdam):
     With the round's mean update d, v <- v - (1 - beta_2) * d^2 * sign(v - d^2). The size of the change thus depends
     only on d^2.
     """
+
+    has_plain_momentum: ClassVar[bool] = False
 
     def apply(self, state: State, d: Float64) -> State:
         """Return the optimiser's state after one Yogi step along the mean update `d`, without bias correction."""
@@ -167,6 +202,11 @@ class FedYogi(FedAdam):
             square *= sign  # exact: 1, 0 or -1
             v = state["v"] - square
             return {"m": m, "v": v, "w": _adaptive_step(state["w"], m, v, self.learning_rate, self.epsilon)}
+
+    def as_tff(self, optimizers: Any) -> Any:
+        """Return TFF's Yogi."""
+        start = self.initial_preconditioner_value
+        return optimizers.build_yogi(self.learning_rate, self.beta_1, self.beta_2, self.epsilon, start)
 
 
 def _exponential_moving_average(beta: float, before: Float64, now: Float64) -> Float64:
@@ -249,6 +289,11 @@ def server_step(spec: Mapping[str, Any]) -> ServerStep:
         )
     step: ServerStep = kind(**{name: decimal(text) for name, text in spec.items() if name != "step"})
     return step
+
+
+def tff_optimizer(step: ServerStep, optimizers: Any) -> Any:
+    """Return a step's counterpart in `tff.learning.optimizers`; None unless the step's own class names one."""
+    return step.as_tff(optimizers) if "as_tff" in vars(type(step)) else None
 
 
 def state_size(layout: Layout, spec: Mapping[str, Any]) -> int:

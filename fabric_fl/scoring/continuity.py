@@ -27,11 +27,12 @@ from typing import TYPE_CHECKING
 import numpy as np
 import numpy.typing as npt
 
+from fabric_fl.aggregation.server_optimizers import STEPS
 from fl_chaincode.specification import SCAFFOLD
 
 if TYPE_CHECKING:
     from fabric_fl.scoring.updates import Float64
-    from fl_chaincode.records import Task
+from fl_chaincode.records import Task
 
 _MIN_MEMBERS, _MIN_WEIGHTS = 3, 8
 """The smallest tasks that were measured. With few weights, updates resemble each other by chance."""
@@ -55,7 +56,8 @@ def is_tested(task: Task) -> bool:
     Masks hide single updates. Noise and server momentum gave false alarms in 6% of the simulated tasks or more,
     and SCAFFOLD removes on purpose what is particular to a member's records.
     """
-    has_no_trace = task.privacy is not None or task.server.step == "fedavgm" or task.training.algorithm == SCAFFOLD
+    has_momentum = task.server.step in STEPS and STEPS[task.server.step].has_plain_momentum
+    has_no_trace = task.privacy is not None or has_momentum or task.training.algorithm == SCAFFOLD
     return task.scoring.by_merit and task.masking is None and not has_no_trace
 
 

@@ -24,9 +24,14 @@ from fabric_fl.aggregation import (
     UpdateInput,
     aggregate,
     read_state,
+    server_step,
     write,
 )
+from fabric_fl.aggregation.server_optimizers import tff_optimizer
+from fabric_fl.learning import ModelError
+from fabric_fl.learning.models import export
 from fabric_fl.learning.tff.runtime import libraries
+from fl_chaincode import specification
 
 pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]
 
@@ -178,3 +183,26 @@ def test_tff_with_the_same_quantised_updates_differs_only_as_documented(step: st
     assert np.abs(before - flat(initial().tensors.arrays())).max() > 0.005
     differs = np.abs(before - theirs[-1]).max()  # the documented difference is seen, where there is one
     assert bool(differs > 20 * slack.max()) is (step in ("fedadagrad", "fedadam", "fedyogi"))
+
+
+@pytest.mark.parametrize("name", specification.STEPS)
+def test_each_step_is_exported_as_an_optimizer_that_moves_alike_or_not_at_all(name):
+    settings = {"epsilon": "0.000000001", "beta_2": "0.9"}
+    step = server_step(
+        {"step": name, "learning_rate": "0.1"} | {key: settings.get(key, "0.5") for key in specification.STEPS[name]}
+    )
+    if (optimizer := tff_optimizer(step, libraries().tff.learning.optimizers)) is None:
+        with pytest.raises(ModelError, match="TFF has no server optimizer like"):
+            export._server_optimizer(step)
+        return
+    tf, ours = libraries().tf, step.init(np.array([1.0, -2.0]))
+    weights, theirs = tf.constant([1.0, -2.0]), optimizer.initialize(tf.TensorSpec([2]))
+    if "v" in ours:
+        theirs["preconditioner"] = tf.constant(ours["v"], tf.float32)
+    if "step" in theirs:
+        theirs["step"] = 10**6  # TFF's bias correction has then faded.
+
+    for d in ([0.3, 2.0], [-0.1, 0.5], [0.7, -1.0]):
+        ours = step.apply(ours, np.array(d))
+        theirs, weights = optimizer.next(theirs, weights, tf.constant(d))
+        assert weights.numpy() == pytest.approx(ours["w"], rel=1e-5)

@@ -167,4 +167,7 @@ def test_changed_rules_have_a_later_release_than_the_last_released_ones():
     now, package = (tuple(map(int, text.split("."))) for text in (RELEASE, importlib.metadata.version("fabric-fl")))
 
     assert released <= now <= package
-    assert (now == released) == (rules_digest() == digest)
+    assert (now == released) == (rules_digest() == digest), (
+        "RELEASE in chaincode/fl_chaincode/release.py must be later than the last release's if, and only if, the "
+        "contract's source has changed. Set it to the coming version; every network must then upgrade its contract."
+    )

@@ -1,8 +1,11 @@
 """The server optimisers FedAvg, FedAvgM, FedAdagrad, FedAdam and FedYogi, compared with exact arithmetic."""
 
+import re
 from dataclasses import replace
 from fractions import Fraction
 from math import isqrt
+from pathlib import Path
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -12,7 +15,16 @@ from hypothesis import strategies as st
 from rounds_on_disk import F, make_round
 from soaking import times
 
-from fabric_fl.aggregation import AggregationError, FedAvg, aggregate, decode_model, decode_update, server_step
+from fabric_fl.aggregation import (
+    AggregationError,
+    FedAvg,
+    FedAvgM,
+    aggregate,
+    decode_model,
+    decode_update,
+    server_optimizers,
+    server_step,
+)
 from fabric_fl.aggregation.aggregator import leave_one_out_models
 from fl_chaincode.specification import STEPS
 
@@ -29,6 +41,7 @@ SPECS = [
     {"step": "fedyogi", "learning_rate": "0.01", **DECAYS, **ADAPTIVE},
     {"step": "fedyogi", "learning_rate": "0.01", "beta_1": "0.5", "beta_2": "0", **ADAPTIVE},
 ]
+SPECIFIED = ("| step | slots | next state |", "| server step | c |")
 EDGES = [5e-324, -5e-324, 2.0**-1022, 0.0, 1e-300, 2.0**-24, 1e-160, 1e-3]
 
 finite = st.floats(-1e100, 1e100) | st.sampled_from(EDGES)
@@ -146,6 +159,28 @@ def test_server_step_overflows_to_non_finite_values_without_a_warning():
         state = fast.apply(fast.init(np.array([1e308])), np.array([-1.7e308]))
         state = fast.apply(state, np.array([-1.7e308]))
         assert spec["step"] == "fedavg" or not all(np.isfinite(values).all() for values in state.values())
+
+
+@pytest.mark.parametrize("name", STEPS)
+def test_each_step_describes_itself_and_is_specified(name):
+    kind = server_optimizers.STEPS[name]
+    page = (Path(__file__).parents[3] / "docs/specification/codec.md").read_text()
+    formulas, changes = (page.partition(heading)[2].partition("\n\n")[0] for heading in SPECIFIED)
+
+    assert {"as_tff", "has_plain_momentum"} <= vars(kind).keys(), "define both; a parent's describe other arithmetic"
+    assert f"\n| {name} | {', '.join(kind.slots)} | " in formulas, "codec.md needs a row with its slots and formula"
+    assert "v" in kind.slots or re.search(rf"\b{name}\b", changes), "codec.md must say how its change c is derived"
+    assert name in {spec["step"] for spec in SPECS}, "add it to SPECS, and to the oracle in exact_steps.py"
+
+
+def test_a_subclass_does_not_inherit_its_parents_export():
+    class Nesterov(FedAvgM):
+        pass
+
+    optimizers = SimpleNamespace(build_sgdm=lambda *settings: settings)
+
+    assert server_optimizers.tff_optimizer(FedAvgM(1.0, 0.9), optimizers) == (1.0, 0.9)
+    assert server_optimizers.tff_optimizer(Nesterov(1.0, 0.9), optimizers) is None
 
 
 def test_server_step_supports_every_step_that_the_contract_accepts():

@@ -5,7 +5,7 @@ import pkgutil
 import re
 
 # Importing these starts TensorFlow or a program, or needs PyTorch or Flower.
-_LEFT_OUT = re.compile(r"\.tff|\.flower\.(?!errors)|__main__|examples\.take_part")
+_LEFT_OUT = re.compile(r"\.tff|\.flower\.(?!errors)|__main__|examples\.data\.take_part")
 
 
 def modules_of(package):

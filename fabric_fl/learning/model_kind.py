@@ -53,7 +53,7 @@ class AnalysisHooks:
         role: `(job, masked_role)` returns the `CustomRole` that acts in place of the trainer's role.
         pieces: `(task, round)` returns, by organisation, the size of each secret share in its update.
         replay: `(task, before, after)` returns why a round's model cannot follow from the one before it, or "".
-        follow_up: `(organisation, task, options)` takes part in the further tasks of a plan, when its task has ended.
+        follow_up: `(participation, task, options)` takes part in the further tasks of a plan, when its task has ended.
             Without it, the organisation takes part in the plan's survival curves.
         again: `(task, trainers)` describes the same analysis for new records.
     """

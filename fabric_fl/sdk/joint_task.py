@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from copy import copy
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
@@ -14,7 +13,7 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs import workflow
-from fabric_fl.jobs.context import OrganisationContext, RunOptions
+from fabric_fl.jobs.context import OrganisationContext, Participation, RunOptions
 from fabric_fl.jobs.data_identity import DataIdentity
 from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.preconditions import require_willing
@@ -115,15 +114,13 @@ class JointTask:
         return created
 
     def run(self, task: Task, trainer: Trainer, data: Any) -> CommittedModel:
-        """Take part with this trainer, and return the last model. The organisation keeps its other trainer.
+        """Take part with this trainer, and return the last model.
 
         Raises:
             FabricFLError: The job was stopped, or the task cancelled, before it had a result (FL-TASK-ENDED).
         """
-        member = copy(self.member)
-        member.trainer = trainer
-        member.data = DataIdentity(Sources(data), member.private)
-        model = workflow.run(member, task.id, self.options)
+        part = Participation(self.member, trainer, DataIdentity(Sources(data), self.member.private))
+        model = workflow.run(part, task.id, self.options)
         if model.number < task.rounds:
             raise FabricFLError(
                 f"{task.id} has no result, because "
@@ -131,7 +128,7 @@ class JointTask:
                 code="FL-TASK-ENDED",
                 remedy="Repeat the call to continue a task that is still running. Otherwise choose another ID.",
             )
-        workflow.await_settlement(member, task, self.options.stop)
+        workflow.await_settlement(part, task, self.options.stop)
         return model
 
     def _appears(self) -> bool:

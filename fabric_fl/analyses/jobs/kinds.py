@@ -34,7 +34,7 @@ from fabric_fl.learning.trainer import Trainer, TrainingTask
 from fl_chaincode.records import Round, Task
 
 if TYPE_CHECKING:
-    from fabric_fl.jobs.context import JobContext, OrganisationContext, RunOptions
+    from fabric_fl.jobs.context import JobContext, Participation, RunOptions
     from fabric_fl.jobs.roles.masked_trainer import MaskedRole
     from fabric_fl.jobs.roles.trainer import CustomRole
 
@@ -45,10 +45,10 @@ _ITERATED: Mapping[str, Any] = {
 """The task fields of an iterative analysis. It ends at a step of at most 10 millionths of a standard error."""
 
 
-def _take_part_in_curves(member: OrganisationContext, task: Task, options: RunOptions) -> None:
+def _take_part_in_curves(part: Participation, task: Task, options: RunOptions) -> None:
     from fabric_fl.analyses.jobs.curves import take_part_in_curves
 
-    take_part_in_curves(member, task, options)
+    take_part_in_curves(part, task, options)
 
 
 def _linked_role(job: JobContext, masked: MaskedRole) -> CustomRole:

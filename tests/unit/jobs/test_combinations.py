@@ -282,7 +282,7 @@ def rounded(monkeypatch):
         updates.setdefault(header.base, {})[header.participant] = steps * weighting.group / header.num_examples
         return update
 
-    monkeypatch.setattr("fabric_fl.jobs.roles.trainer.make_update", plain)
+    monkeypatch.setattr("fabric_fl.jobs.roles.plain_trainer.make_update", plain)
     monkeypatch.setattr(NarrowUpdate, "of", of)
     return updates
 

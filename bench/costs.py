@@ -34,7 +34,7 @@ rounds. The largest model is measured only without scores.
 |--:|--:|--:|--:|
 {rows}"""
 _SOURCE = """\
-These costs were measured with version {version}, at commit {commit:.8}, by `python -m bench rounds` and by commands
+These costs were measured with version {version}, by `python -m bench rounds` and by commands
 such as `python -m bench.many devnet 100`."""
 
 

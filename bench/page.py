@@ -65,7 +65,7 @@ def measure() -> list[Result]:
 @contextmanager
 def served(profile: Path) -> Iterator[tuple[int, str]]:
     """Run an organisation's web interface, and yield its process ID and URL."""
-    arguments = ["coordinator", "serve", "--port", "0", "--profile", str(profile)]
+    arguments = ["web", "serve", "--port", "0", "--profile", str(profile)]
     with subprocess.Popen([sys.executable, "-c", _SERVE, *arguments], stderr=subprocess.PIPE, text=True) as page:
         try:
             assert page.stderr is not None

@@ -43,7 +43,7 @@ class Outcome:
 
 
 def run(f: int | None, reach: float = 4.0) -> Outcome:
-    """Train three hospitals' common model by FedAvg, with updates quantised to `f` fraction bits (None for exact)."""
+    """Train three hospitals' global model by FedAvg, with updates quantised to `f` fraction bits (None for exact)."""
     hospitals, test = patients.load()
     described = describe_mlp([30, HIDDEN, 1], seed=0)
     task = TrainingTask("numpy-mlp", described.architecture, described.loss, "sgd", "0.2", 5, 8, 1000)

@@ -20,7 +20,7 @@ server: {step: fedavg, learning_rate: "1"}
 quantisation: {f: 24, bound: 1073741824}  # weights change by less than 64 in a round, in steps of 2^-24
 max_examples: 1000
 
-# All members of the consortium and any other readers of their stores can read each update. Validators score it.
+# Others can read each update (`fabric-fl docs privacy` says who), and validators score it.
 # `masking: {groups: 1}` would hide the updates, and pay all trainers equally.
 scoring: {rule: merit}  # pay by contribution, as the other hospitals measure it on their held-out records
 budget: 900             # tokens, divided equally among the rounds

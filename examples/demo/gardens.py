@@ -1,4 +1,4 @@
-"""Train the gardens' common model with TensorFlow Federated or numpy, and audit the ledger and two forgeries."""
+"""Train the gardens' global model with TensorFlow Federated or numpy, and audit the ledger and two forgeries."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _LOSS = "sparse_categorical_crossentropy"
 
 
 def run(home: Path, *, masked: bool, seed: int) -> DemoRun:
-    """Start a local network in `home`, train the gardens' common model on it, audit it, and return the results."""
+    """Start a local network in `home`, train the gardens' global model on it, audit it, and return the results."""
     gardens, others = leaves.divide(seed)
     columns = others.x.shape[1]
     has_tff = find_spec("tensorflow_federated") is not None

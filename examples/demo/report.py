@@ -24,7 +24,7 @@ class DemoRun:
 
     Attributes:
         alone: The accuracy of each garden's own model.
-        together: The accuracy of the common model.
+        together: The accuracy of the global model.
         tested: The number of leaves on which all these accuracies were measured. No garden has any of them.
         facts: The task's rounds, scores, payments and record counts, as read from the ledger.
         audit: The result of verifying the true export.
@@ -104,13 +104,13 @@ def write(run: DemoRun, folder: Path, seconds: float) -> tuple[Path, Path]:
 
 
 def _draw(run: DemoRun, file: Path) -> None:
-    """Draw the accuracy of each garden's own model as a bar, and that of the common model as a line."""
+    """Draw the accuracy of each garden's own model as a bar, and that of the global model as a line."""
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(8, 4.2), layout="constrained")
     axes = figure.subplots()
     axes.bar(list(run.alone), [100 * share for share in run.alone.values()], label="its own model")
-    axes.axhline(100 * run.together, color="black", linewidth=2.5, label="the common model")
+    axes.axhline(100 * run.together, color="black", linewidth=2.5, label="the global model")
     axes.set(ylim=(0, 100), ylabel=f"% of {run.tested:,} other leaves")
     axes.set_title("How many leaves does each garden name correctly?", loc="left")
     axes.spines[["top", "right"]].set_visible(False)

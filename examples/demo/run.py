@@ -1,6 +1,6 @@
 """The demo's command line: parse the options, run the demo, print its result, and write report.json.
 
-    python -m demo [--masked] [--seed NUMBER] [--home FOLDER]
+    python -m examples.demo [--masked] [--seed NUMBER] [--home FOLDER]
 
 It ends everything that it started, also on Ctrl-C.
 """
@@ -22,7 +22,7 @@ from .leaves import CREDIT
 
 _INTRODUCTION = f"""\
 Seven botanic gardens train one model to name 32 species from measured leaves, and share no record.
-Small has few leaves. In the table of Careless, the names have slipped by one row.
+The garden Small has few leaves. The garden Careless has wrong labels.
 The gardens are made up: each gets a random part of one public table.
 Data: {CREDIT}."""
 
@@ -33,7 +33,8 @@ def main() -> int:
     Raises:
         KeyboardInterrupt: The demo was interrupted, and every process that it started has been ended.
     """
-    parser = argparse.ArgumentParser(prog="python -m demo", description="Gardens train one model on their own network.")
+    description = "Gardens train one model on their own network."
+    parser = argparse.ArgumentParser(prog="python -m examples.demo", description=description)
     masks = parser.add_mutually_exclusive_group()
     masks.add_argument("--plain", action="store_true", help="no masks, so that each update gets a score; the default")
     masks.add_argument("--masked", action="store_true", help="mask the updates, which then cannot be scored")

@@ -117,7 +117,7 @@ def leave(yes: bool, profile: Path, out: Output) -> None:
 def follow(no_wait: bool, profile: Path, out: Output) -> None:
     """Update your part of the network after members or orderers have joined or left.
 
-    `agree` and `dismiss` do this for the member concerned, and the service or `coordinator serve --sign` for all.
+    `agree` and `dismiss` do this for the member concerned, and the service or `web serve --sign` for all.
     """
     waits = follow_until_done(profile, no_wait=no_wait)
     out.text("" if waits else "Your part of the network is up to date.", {"waits": waits})

@@ -36,7 +36,7 @@ def train_local_model(
     times: int,
     like: AsInTask | None = None,
 ) -> ModelBlob:
-    """Train and return a model on this organisation's data only, as a baseline for the federated model.
+    """Train and return a model on this organisation's data only, as a baseline for the global model.
 
     Args:
         trainer: The organisation's trainer.

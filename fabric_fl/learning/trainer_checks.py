@@ -66,7 +66,7 @@ def require_change(trainer: Trainer, task: TrainingTask, result: TrainResult) ->
         return
     message = f"{_method_label(trainer, 'train')} has changed no weight in round {task.round}"
     if task.round > 1:
-        warn(logger, "FL-WARN-NOT-TRAINED", "%s: the update only slows the common model down", message)
+        warn(logger, "FL-WARN-NOT-TRAINED", "%s: the update only slows the global model down", message)
         return
     raise TrainerError(
         message,

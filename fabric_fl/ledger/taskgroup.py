@@ -5,7 +5,7 @@ Together they answer one question of an analyst (`Question`). If the main task's
     NAME-data, NAME-data-2    the initial counts, exact or rounded to multiples of three
     NAME                      the task that gives the result
     NAME-curves               survival curves beside the result, if the plan asks for them
-    NAME-worth                the benefit: whether the common model is better than each organisation's own
+    NAME-worth                the benefit: whether the global model is better than each organisation's own
 
 These IDs are on stored ledgers and never change. No other module knows their endings.
 """
@@ -91,7 +91,7 @@ class Question:
 
     @cached_property
     def benefit(self) -> Task | None:
-        """The follow-up task that compares the federated model with locally trained models; None if there is none."""
+        """The follow-up task that compares the global model with locally trained models; None if there is none."""
         return self._find_own_task(benefit_id(self.name))
 
     @property
@@ -204,7 +204,7 @@ def curves_id(name: str) -> str:
 
 
 def benefit_id(name: str) -> str:
-    """Return the ID of the follow-up task that compares a task's federated model with locally trained models."""
+    """Return the ID of the follow-up task that compares a task's global model with locally trained models."""
     return name + _BENEFIT_ENDING
 
 

@@ -197,7 +197,7 @@ class Organisation(Protocol):
         ...
 
     def compared(self, task: str) -> str:
-        """Return a sentence comparing a task's federated model with a locally trained one; "" if not compared."""
+        """Return a sentence comparing a task's global model with a locally trained one; "" if not compared."""
         ...
 
     @property

@@ -12,14 +12,13 @@ from pathlib import Path
 
 import pytest
 from docker_engine import Checkout, checkout_in, containers_in, docker
-from pages import ROOT
+from pages import ROOT, Page
 from waiting import wait_for
 
 pytestmark = pytest.mark.timeout(1800)
 
-README = (ROOT / "README.md").read_text()
-JOBS = re.search(r"^make network-up ENGINE=fabric\n(.*?)^```", README, re.MULTILINE | re.DOTALL)[1]
-QUERIES = re.search(r"^peer chaincode query.*?(?=^```)", README, re.MULTILINE | re.DOTALL)[0]
+*_STEPS, QUERIES = (step.text for step in Page((ROOT / "README.md").read_text()).steps)
+JOBS = "".join(_STEPS).removeprefix("make network-up ENGINE=fabric\n")
 CONTRACTS = {"fl-org1", "fl-org2", "fl-org3"}
 NODES = {"ca-org1", "ca-org2", "ca-org3", "orderer-ca", "orderer1", "peer0-org1", "peer0-org2", "peer0-org3"}
 
@@ -81,7 +80,7 @@ def test_the_readmes_jobs_give_the_digests_of_devnet(checkout: Checkout, record_
     record_property("digests_on_fabric", json.dumps(in_docker))
     assert "Building the image fabric-fl-chaincode:" in said
     assert in_docker == on_devnet
-    latest, scores = map(json.loads, checkout.run(f"source .network/org1/env\n{QUERIES}").out.splitlines())
+    latest, scores = map(json.loads, checkout.run(QUERIES).out.splitlines())
     assert latest["digest"] == in_docker[-1]
     assert all(f"Org{number}MSP" in json.dumps(scores) for number in (1, 2, 3))
 

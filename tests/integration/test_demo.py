@@ -104,8 +104,8 @@ def test_in_the_demo_all_gain_the_careless_garden_is_named_and_forgeries_fail(
     assert_forgeries_are_named(printed)
     assert len(printed.splitlines()) <= 40
     assert ("The gardens train in numpy. " in printed) == (library == "numpy")
-    shown = re.search(r"^```\n(Seven .*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
-    assert without_numbers(shown) in without_numbers(re.sub("The (network runs|gardens train) .*", "", printed))
+    shown = re.search(r"^```\n(garden .*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
+    assert {*map(without_numbers, shown.splitlines())} <= {*map(without_numbers, printed.splitlines())}
     assert (tmp_path / "answer.png").stat().st_size > 10_000
     assert processes_about(home) == []
 

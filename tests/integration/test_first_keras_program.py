@@ -1,4 +1,4 @@
-"""A user's first program with Keras 2: any compiled model trains as the README shows."""
+"""A user's first program with Keras 2: any compiled model trains as the manual shows."""
 
 from concurrent.futures import ThreadPoolExecutor
 

@@ -4,10 +4,12 @@ import re
 
 import pytest
 from fabric_programs import needs_fabric
-from guides import GUIDES, follow_example
-from pages import ROOT, Page
+from guides import GUIDES, example_steps, follow_example
+from pages import ROOT, Page, Shell
+from printed_commands import other_lines
 from soaking import SOAKING
 
+from fabric_fl import network
 from hlf.osutil.ports import free_ports
 
 LONG = (
@@ -15,6 +17,7 @@ LONG = (
     pytest.mark.skipif(not SOAKING, reason="`make soak` runs the guides with `fabric-fl example`"),
 )
 RUN_ELSEWHERE = {
+    "browser": "integration/test_guides.py",
     "common-errors": "integration/test_common_errors.py",
     "fine-tuning": "libraries/resnet_torch_cases.py",
     "flower": "libraries/guides_flower_torch_cases.py",
@@ -27,14 +30,22 @@ RUN_ELSEWHERE = {
     "recipes": "libraries/recipes_torch_cases.py",
     "tff": "integration/test_api_page.py",
 }
-MARKS = {"operations": needs_fabric, "browser": LONG, "crossing": LONG, "decisions": LONG, "statistics": LONG}
+MARKS = {"operations": needs_fabric, "crossing": LONG, "decisions": LONG, "statistics": LONG}
 MARKS["text"] = (pytest.mark.tff, pytest.mark.release)  # CI has Keras's separate jobs in the tutorial.
 BY_CHANCE = {
-    "browser": r"no difference|\d+% better",
     "devices": "just now",
     "operations": r"\d+ s",
     "tasks": r"(Clinic \d(, )?){3}|\d/2|≈[\d.]+",
 }
+
+OTHER_PROGRAMS = {
+    "cd scans": "tests/libraries follows this block",
+    "export KERAS_BACKEND=": "only sets a variable",
+    "prometheus ": "needs Prometheus, which runs until it is stopped",
+    "rm -rf .network/fabric/": "needs Fabric; test_operations_fabric.py runs it",
+    "cp -a /mnt/backup/": "needs a backup of a Fabric peer",
+}
+"""The lines outside the guides' examples that test_printed_commands.py neither runs nor lists, with the reason."""
 
 
 @pytest.mark.parametrize(
@@ -46,6 +57,36 @@ def test_the_example_prints_what_the_guide_shows(guide, tmp_path):
         page = page.replacing({":8443": f":{free_ports(1)[0]}"})
 
     follow_example(page, tmp_path, BY_CHANCE.get(guide, ""))
+
+
+@pytest.mark.release
+def test_the_web_interface_shows_the_task_of_the_example_as_its_guide_says(tmp_path):
+    (port,) = free_ports(1)
+    changes = {"web serve": f"web serve --port {port}", "login --open": f"login http://127.0.0.1:{port}"}
+    page = Page.read("browser.md").replacing(changes)
+    *steps, last = page.steps
+    serve, log_in = last.text.splitlines()
+    try:
+        with Shell(tmp_path) as shell:
+            shell.follow(steps, r"no difference|\d+% better")
+            shell.run(f"{serve}\nuntil curl -s -o /dev/null http://127.0.0.1:{port}/healthz; do sleep 0.2; done")
+            link = re.search(r"http://\S+", shell.run(log_in).out)[0]
+            home = shell.run(f"curl -fsL http://127.0.0.1:{port}/").out
+    finally:
+        network.down(tmp_path / "hospital/.network")
+
+    assert f":{port}/" in link
+    assert "/tasks/hospital" in home
+
+
+@pytest.mark.text
+def test_a_test_runs_each_line_of_a_guide_or_says_why_not():
+    left = []
+    for page in (Page.read(f"{name}.md") for name in GUIDES):
+        followed = "".join(step.text for step in example_steps(page))
+        left += [line for line in other_lines(page.text) if line not in followed]
+
+    assert {next(filter(line.startswith, OTHER_PROGRAMS), line) for line in left} == set(OTHER_PROGRAMS)
 
 
 @pytest.mark.text

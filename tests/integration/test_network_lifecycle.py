@@ -82,7 +82,7 @@ def test_up_ends_with_every_gateway_endorsing_and_names_the_next_two_commands(fo
     assert lines[1:] == [
         "  fabric-fl todo --profile .network/org1",
         "  fabric-fl participant list --profile .network/org1",
-        "  fabric-fl coordinator serve --sign --profile .network/org1",
+        "  fabric-fl web serve --sign --profile .network/org1",
         *(["  . .network/org1/env && peer channel getinfo -c fl"] if find_program("peer", os.environ) else []),
     ]
     assert up.stderr.startswith("devnet: the embedded ledger, one process without fault tolerance")

@@ -32,5 +32,5 @@ def test_the_notebook_runs_from_its_first_cell_to_its_last(tmp_path):
     assert "Figure" in output("scores.plot(")
     assert "Figure" in output("me.plot(")
     assert "loss" in output("result.history")
-    assert "held-out records: the common model" in output("me.compare(")
+    assert "held-out records: the global model" in output("me.compare(")
     assert "'yes'" in output("model.predict(")

@@ -19,6 +19,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import s3
+from pages import Page
 from plants import point_at
 from soaking import SOAKING
 
@@ -364,8 +365,9 @@ def test_no_page_or_message_installs_the_project_by_name():
 def test_the_readme_shows_the_programs_that_the_examples_hold():
     blocks = code_blocks(ROOT / "README.md")
     (job,) = (block for block in blocks if "fl.connect" in block)
+    (first,) = (block for block in blocks if "fl.local_network" in block)
 
-    assert (ROOT / "examples/digits.py").read_text() in blocks
+    assert (ROOT / "examples/digits.py").read_text().endswith(first)
     assert job in (ROOT / "examples/train.py").read_text()
 
 
@@ -410,7 +412,7 @@ def test_the_commands_that_the_errors_give_install_what_the_lock_file_has(full, 
 
 def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
     """All commands of the README's own task, as they stand; make's are replaced by what make would run."""
-    commands = next(block for block in code_blocks(ROOT / "README.md") if "fabric-fl task create examples/" in block)
+    commands = "".join(step.text for step in Page((ROOT / "README.md").read_text()).steps if "\npeer " not in step.text)
     made = {
         "make network-up ENGINE=fabric\n": "fabric-fl network up --engine devnet\n",
         ". .venv/bin/activate\n": "",

@@ -40,7 +40,7 @@ NOT_RUN = {
     r"fabric-fl network logs participant-": "needs the running service",
     r"fabric-fl network (up --engine devnet --orgs [24]|down)|cd X": "is about another network",
     r"fabric-fl models verify \S+\.(npz|safetensors)": "needs the file that its page's program saves",
-    r"fabric-fl (-v --log-format json )?((coordinator|participant|store) serve|login)": "serves until it is stopped",
+    r"fabric-fl (-v --log-format json )?((web|participant|store) serve|login)": "serves until it is stopped",
     r"fabric-fl network backup$": "is named in a sentence, without its arguments",
     r"fabric-fl run\b": "needs Flower, and runs as printed in tests/libraries",
     r"fabric-fl example": "takes minutes, and has tests of its own",

@@ -74,7 +74,7 @@ def test_a_question_is_found_and_its_calculator_used(pages, page):
 def test_a_training_task_leads_from_its_curve_to_the_round_that_differed(pages, page):
     page.goto(f"{pages.url}/tasks/heart")
     headings = page.get_by_role("heading", level=2).all_text_contents()
-    assert headings[:3] == ["The common model", "Contributions and payments", "Who checked each round"]
+    assert headings[:3] == ["The global model", "Contributions and payments", "Who checked each round"]
 
     row = page.get_by_role("region", name="What each organisation got").get_by_role("row", name="Lakeview")
     assert "The same in 19 of 20" in row.text_content()

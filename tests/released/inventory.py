@@ -166,7 +166,7 @@ def commands() -> dict[str, dict]:
         }
         if isinstance(command, click.Group):
             context = click.Context(command)
-            for name in command.list_commands(context):
+            for name in (*command.list_commands(context), *getattr(command, "aliases", ())):
                 walk(command.get_command(context, name), f"{path} {name}")
 
     walk(main, "fabric-fl")

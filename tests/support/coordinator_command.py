@@ -1,4 +1,4 @@
-"""`fabric-fl coordinator serve`, as a person starts it."""
+"""`fabric-fl web serve`, as a person starts it."""
 
 import re
 import subprocess
@@ -13,7 +13,7 @@ _COMMAND = "import sys; from fabric_fl.cli import main; main(sys.argv[1:])"
 @contextmanager
 def serving(profile: Path, *options: str) -> Iterator[tuple[subprocess.Popen, str]]:
     """Start the page of an organisation on a free port; yield its process and address, and end it."""
-    arguments = ["coordinator", "serve", "--port", "0", "--profile", str(profile), *options]
+    arguments = ["web", "serve", "--port", "0", "--profile", str(profile), *options]
     started = subprocess.Popen([sys.executable, "-c", _COMMAND, *arguments], stderr=subprocess.PIPE, text=True)
     try:
         yield started, re.search(r"http://\S+[0-9]", started.stderr.readline())[0]

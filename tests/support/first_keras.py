@@ -36,7 +36,7 @@ def normalised(keras, **options):
 
 
 def train_drawn_model(keras, seed, folder, caplog):
-    """Train as the README shows, follow what an error or a problem prints, and compare with plain FedAvg."""
+    """Train as the manual shows, follow what an error or a problem prints, and compare with plain FedAvg."""
     drawn, followed = DrawnModel(keras, seed), []
     data = {name: drawn.data(part) for part, name in enumerate(NAMES)}
     unseen, model = drawn.data(3), drawn.build(may_hide_loss=True)

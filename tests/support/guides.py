@@ -25,7 +25,7 @@ TESTED_ELSEWHERE = {"custom-trainers", "stopping", "study"}
 ONE_SETTING = {"gpus", "large-models", "non-iid", "pay", "poisoning", "secure-aggregation"}
 """Guides that show only the lines to change in a program."""
 
-WITHOUT_EXAMPLE = {"architecture", "faults", "privacy", "results", "upgrading"}
+WITHOUT_EXAMPLE = {"architecture", "faults", "privacy", "results", "security-fixes", "upgrading"}
 
 GUIDES = [
     name

@@ -40,6 +40,14 @@ def in_block(block: str) -> Iterator[str]:
         yield from _typed(line)
 
 
+def other_lines(page: str) -> Iterator[str]:
+    """Yield the lines in a page's blocks of commands that `in_block` takes for no command."""
+    for _, language, block in _BLOCK.findall(page):
+        if language == "sh" or (not language and any(in_block(block))):
+            lines = (line.strip() for line in re.sub(r"\\\n *", "", block).splitlines())
+            yield from (line for line in lines if line and not line.startswith("#") and not any(_typed(line)))
+
+
 def _typed(line: str) -> Iterator[str]:
     """Yield the commands of a line in a block, without what a comment says of them."""
     line = re.sub(r"(^|\s)#.*", "", line).strip()

@@ -40,7 +40,7 @@ class Federation:
         data: Each member's features and labels.
 
     Attributes:
-        w: The common model.
+        w: The global model.
         has_clipped: Whether a bound has changed any update.
         has_left_out: Whether the guard has left out any update.
     """

@@ -1,4 +1,4 @@
-"""What a newcomer meets first stays small: the main calls, the first commands and the exported names."""
+"""What a newcomer meets first stays small: the main calls and the exported names."""
 
 import ast
 import json
@@ -6,10 +6,8 @@ import re
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
 from fabric_fl import Participant
-from fabric_fl.cli import main
 
 ROOT = Path(__file__).parents[2]
 CALLS = (ROOT / "docs/reference/api.md").read_text()
@@ -21,14 +19,6 @@ def test_the_reference_and_the_docstring_begin_with_the_same_twelve_calls():
 
     assert in_page == re.findall(r"`(\w+)`", Participant.__doc__.partition("Args:")[0])
     assert len(set(in_page) & set(vars(Participant))) == 12
-
-
-def test_the_help_begins_with_the_commands_of_the_readme():
-    used = re.findall(r"(?:^make (?=network)|^fabric-fl |; do fabric-fl )(\w+)", (ROOT / "README.md").read_text(), re.M)
-    listed = re.findall(r"^  ([a-z]+)  ", CliRunner().invoke(main, ["--help"]).output, re.M)
-
-    assert len(used) > 3
-    assert listed[: len(used)] == used
 
 
 def exported_names():

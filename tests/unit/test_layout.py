@@ -72,9 +72,9 @@ def test_make_help_lists_every_target():
 
     shown = subprocess.run(["make"], cwd=ROOT, env=BY_HAND, capture_output=True, text=True, check=True).stdout
 
-    assert {line.split()[1] for line in shown.splitlines()} == targets
-    assert targets >= {"help", "demo", "demo-plain", "demo-masked", "test", "soak", "bench", "lint", "clean"}
-    assert targets >= {"network-up", "network-down", "network-status"}
+    listed = re.findall(r"^  make (\S+) ", shown, re.MULTILINE)
+    assert set(listed) == targets - {"demo-plain"}
+    assert listed[:4] == ["demo", "network-up", "network-down", "test"]
 
 
 @pytest.mark.parametrize("target", ["test", "test-rest", "test-libraries", "test-oldest-flower", "test-core"])

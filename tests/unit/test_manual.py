@@ -126,12 +126,11 @@ def test_the_reference_has_every_call_command_field_function_and_error():
     assert PAGE.read_text() == updated_page(), "run `python -m docs.generator.fields`"
 
 
-def test_the_changelog_names_each_released_commit():
-    changelog = text_of("CHANGELOG.md")
-    commits = [file.parent.name for file in ROOT.glob("tests/released/*/inventory.json")]
+def test_each_released_commit_has_its_version_and_the_changelog_has_that():
+    versions = dict(re.findall(r"`(\w{7,8})` \(([\d.]+)\)", text_of("tests/released/README.md")))
 
-    assert commits
-    assert [commit for commit in commits if f"`{commit}" not in changelog] == []
+    assert set(versions) == {file.parent.name for file in ROOT.glob("tests/released/*/inventory.json")}
+    assert [version for version in versions.values() if f"## [{version}]" not in text_of("CHANGELOG.md")] == []
 
 
 def test_links_of_the_repository_lead_to_pages_of_the_site():

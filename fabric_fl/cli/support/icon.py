@@ -35,7 +35,7 @@ def saved_address(profile: Path) -> str:
         return (profile / "coordinator" / _ADDRESS).read_text(encoding="utf-8")
     except FileNotFoundError as error:
         message = "no web interface was started with this profile"
-        remedy = "Name its address, such as https://fl.hospital.example. `fabric-fl coordinator serve` starts one here."
+        remedy = "Name its address, such as https://fl.hospital.example. `fabric-fl web serve` starts one here."
         raise FabricFLError(message, code="FL-LOGIN-ADDRESS", remedy=remedy) from error
 
 

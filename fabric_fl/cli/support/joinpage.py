@@ -82,7 +82,7 @@ class FolderJoining:
     def next(self) -> str:
         """The command with which the organisation starts its web interface once it has joined."""
         profile = shlex.quote(shown(self._profile)) if self._profile else "FOLDER"
-        return f"fabric-fl coordinator serve --sign --profile {profile}"
+        return f"fabric-fl web serve --sign --profile {profile}"
 
     def take(self, content: str) -> None:
         """Save the text of an invitation to join a network as a file, after checking that it has not expired."""

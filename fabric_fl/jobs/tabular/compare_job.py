@@ -1,4 +1,4 @@
-"""Train a model on an organisation's own data only, compare it with a task's federated model, and save the result."""
+"""Train a model on an organisation's own data only, compare it with a task's global model, and save the result."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ logger = logging.getLogger("fabric_fl.tabular.compare_job")  # Programs configur
 
 
 def compare(part: Participation, task: str, chosen: int) -> tuple[Comparison, HoldoutPredictions]:
-    """Train a model on this organisation's data only, and compare it with the federated model on held-out records.
+    """Train a model on this organisation's data only, and compare it with the global model on held-out records.
 
     A task numbers its committed models from 0, the initial one; `chosen` is the number of the model to compare. The
     comparison is saved in the organisation's private folder, and is returned together with the predictions on which it
@@ -76,7 +76,7 @@ def compare_own_code(part: Participation, task: str, chosen: int) -> MetricCompa
         warn(
             logger,
             "FL-WARN-COMPARISON",
-            "your `fit` adds the noise of %s to the local model, too, which favours the common model",
+            "your `fit` adds the noise of %s to the local model, too, which favours the global model",
             task,
         )
     with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder, trainer.alone(Path(folder), start) as alone:

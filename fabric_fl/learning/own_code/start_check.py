@@ -25,7 +25,7 @@ from fabric_fl.notices import warn
 logger = logging.getLogger(__name__)
 
 ADVICE = (
-    "The usual cause is a checkpoint from which `fit` resumes. The organisation then trains alone, and the common "
+    "The usual cause is a checkpoint from which `fit` resumes. The organisation then trains alone, and the global "
     "model suffers. Restore only the optimizer and the schedule: see `fabric-fl docs recipes`. If your method swaps "
     "the weights on purpose, ignore this."
 )
@@ -34,7 +34,7 @@ _SAMPLED = 64  # the most values of each array that are compared
 
 
 def finding(organisation: str, rounds: Sequence[int]) -> str:
-    """Return the sentence that says in which rounds an organisation's `fit` has not started from the common model."""
+    """Return the sentence that says in which rounds an organisation's `fit` has not started from the global model."""
     later = f" and {len(rounds) - 1} more" if rounds[1:] else ""
     return f"`fit` of {organisation} has not started from the committed weights in round {rounds[0]}{later}."
 
@@ -42,7 +42,7 @@ def finding(organisation: str, rounds: Sequence[int]) -> str:
 class StartCheck:
     """Warns once if `fit` trains weights of the task's shapes, and none of its optimizers begins at the committed ones.
 
-    So a personal model beside the common one causes no warning.
+    So a personal model beside the global one causes no warning.
     """
 
     def __init__(self) -> None:

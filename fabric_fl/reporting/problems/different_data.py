@@ -24,13 +24,13 @@ Both are logarithms of ratios of losses, times the root of the number of held-ou
 reports `accuracy`. Other losses depend more on outliers.
 """
 _LOSS_WEIGHT = 0.3
-"""The lead also counts the member's loss under the common model, which is noisier than its advantage."""
+"""The lead also counts the member's loss under the global model, which is noisier than its advantage."""
 _LOWEST_LOSS = 0.75
 """Below this multiple of the others' loss, a member's records are easier than theirs, which no mistake explains."""
 _MOST_RECORDS = 100
 """No more held-out records than these count, so that a large holdout does not turn a small advantage into a notice."""
 _SETBACK = 1.05
-"""If the common model's loss has risen by more, some update was harmful. Every other member then prefers its own."""
+"""If the global model's loss has risen by more, some update was harmful. Every other member then prefers its own."""
 
 
 def different_data(evidence: Evidence) -> Iterator[TaskProblem]:

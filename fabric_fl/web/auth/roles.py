@@ -73,7 +73,7 @@ def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> N
         raise FabricFLError(
             "this web interface cannot sign for your organisation",
             code=code,
-            remedy="Start it with `fabric-fl coordinator serve --sign`.",
+            remedy="Start it with `fabric-fl web serve --sign`.",
         )
 
 

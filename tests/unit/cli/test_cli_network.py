@@ -53,7 +53,7 @@ def test_the_fabric_engine_says_in_a_sentence_what_is_missing(call, tmp_path):
     [
         ((), {}, "`make network-up ENGINE=fabric`. Without make, `fabric-fl network install` downloads"),
         (FABRIC_PROGRAMS, {}, "Hyperledger Fabric is installed, but this network began as devnet."),
-        ((), {"ENGINE": "devnet"}, "fabric-fl coordinator serve"),
+        ((), {"ENGINE": "devnet"}, "fabric-fl web serve"),
     ],
 )
 def test_default_devnet_ends_with_a_hint_on_how_to_use_fabric(
@@ -105,6 +105,6 @@ def test_the_commands_that_up_prints_run_also_where_the_folder_has_a_blank_in_it
     assert first_commands("our network/org1", "fl") == [
         "fabric-fl todo --profile 'our network/org1'",
         "fabric-fl participant list --profile 'our network/org1'",
-        "fabric-fl coordinator serve --sign --profile 'our network/org1'",
+        "fabric-fl web serve --sign --profile 'our network/org1'",
         ". 'our network/org1/env' && peer channel getinfo -c fl",
     ]

@@ -59,7 +59,7 @@ def test_sentences_give_the_range_of_a_rounded_proportion():
     ]
 
     assert sentences == [
-        "The common model is right for between 90 and 100 of 100 examples.",
-        "The common model's auc is between 0.7 and 0.9.",
-        "The common model's loss is 12.3.",
+        "The global model is right for between 90 and 100 of 100 examples.",
+        "The global model's auc is between 0.7 and 0.9.",
+        "The global model's loss is 12.3.",
     ]

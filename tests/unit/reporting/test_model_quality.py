@@ -22,7 +22,7 @@ def told(settled, data=DATA, loss="binary_crossentropy") -> str:
 
 def test_accuracy_is_stated_per_100_records_beside_the_majority_class():
     assert told({1: measured(0.62, 0.7), 2: measured(0.857, 0.4)}) == (
-        "The common model is right for 86 of 100 records; always answering “no” is right for 71."
+        "The global model is right for 86 of 100 records; always answering “no” is right for 71."
     )
 
 
@@ -30,7 +30,7 @@ def test_small_difference_on_few_records_is_called_undetectable():
     # two standard errors of 0.76 on 42 records are 0.13, and on 10,000 0.009
     assert told({1: measured(0.76, 0.5)}).endswith("On 42 records, accuracy cannot distinguish the two.")
     assert told({1: measured(0.76, 0.5, 10_000)}) == (
-        "The common model is right for 76.0 of 100 records; always answering “no” is right for 71.0."
+        "The global model is right for 76.0 of 100 records; always answering “no” is right for 71.0."
     )
 
 
@@ -40,7 +40,7 @@ def test_the_best_model_is_the_first_with_the_lowest_loss():
     )
 
     assert (summary.best, summary.last, summary.newest, summary.examples) == (4, 5, 0.9, PATIENTS)
-    assert summary.sentence.startswith("The common model is right for 80 of 100 records")  # it is the one to use
+    assert summary.sentence.startswith("The global model is right for 80 of 100 records")  # it is the one to use
 
 
 def test_the_simplest_guess_follows_from_the_counts():
@@ -61,16 +61,16 @@ def test_regression_error_is_stated_in_the_outcomes_unit():
     loss = {"loss": 250_000, "num_examples": 30 * 10**6}
 
     assert told({1: loss}, terms.to_text(), "mean_squared_error") == (
-        "The common model is typically off by 500 g; always giving the average would be off by 1,000 g."
+        "The global model is typically off by 500 g; always giving the average would be off by 1,000 g."
     )
-    assert told({1: {"loss": -250_000}}, terms.to_text(), "own") == "The common model's loss is -0.250."
+    assert told({1: {"loss": -250_000}}, terms.to_text(), "own") == "The global model's loss is -0.250."
 
 
 def test_quality_without_initial_counts_has_no_baseline():
-    assert told({1: measured(0.9, 0.3)}, None) == "The common model is right for 90 of 100 examples."
-    assert told({1: {"accuracy": 900_000}}, None) == "The common model is right for about 90 of 100 examples."
-    assert told({1: {"loss": 250_000}}, None) == "The common model's loss is 0.250."
-    assert told({1: {"loss": 250_000}}, "{broken") == "The common model's loss is 0.250."
+    assert told({1: measured(0.9, 0.3)}, None) == "The global model is right for 90 of 100 examples."
+    assert told({1: {"accuracy": 900_000}}, None) == "The global model is right for about 90 of 100 examples."
+    assert told({1: {"loss": 250_000}}, None) == "The global model's loss is 0.250."
+    assert told({1: {"loss": 250_000}}, "{broken") == "The global model's loss is 0.250."
     assert outcome("binary_crossentropy", None, {}) is None
 
 

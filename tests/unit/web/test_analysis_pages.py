@@ -40,7 +40,7 @@ def test_no_page_judges_a_study_by_its_loss(pages, path):
     assert "heart" in text
     assert "simplest guess" not in text
     assert "always answering" not in text
-    assert "The common model" not in text
+    assert "The global model" not in text
 
 
 def test_the_page_of_its_data_says_fewer_than_20_and_never_none(pages):

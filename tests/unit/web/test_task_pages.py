@@ -91,7 +91,7 @@ def test_task_page_shows_progress_quality_and_whom_it_waits_for(pages):
 
     assert "1 of 2 models" in text
     assert re.search(rf"Waiting for an update from .*{ORG2}", text)
-    assert "The common model's loss is 0.250." in text  # the lower median of what two have opened
+    assert "The global model's loss is 0.250." in text  # the lower median of what two have opened
     assert "A model is accepted when 2 of 3 validators have computed the same bytes: any two of these three" in text
 
 
@@ -325,7 +325,7 @@ def test_downloaded_report_is_self_contained(hospitals):
     assert answer.headers["Content-Disposition"] == 'attachment; filename="heart-report.html"'
     assert re.findall(r"(?:src=|url\(|@import|<script|<link)", answer.text) == []
     assert "Closing report, 2023-11-14 heart" in text
-    assert "The common model is right for 86 of 100 records" in text
+    assert "The global model is right for 86 of 100 records" in text
     assert "Riverside Hospital set 4 000 tokens aside." in text
     assert "and 48 went back." in text
     assert "Report so far" in read(hospitals, f"/tasks/{RUNNING}/report")

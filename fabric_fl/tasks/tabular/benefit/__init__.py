@@ -1,1 +1,1 @@
-"""Measure whether the federated model predicts better than models that each organisation trains on its own data."""
+"""Measure whether the global model predicts better than models that each organisation trains on its own data."""

@@ -1,4 +1,4 @@
-"""Compare the held-out errors of the federated model and a locally trained one, with a confidence interval.
+"""Compare the held-out errors of the global model and a locally trained one, with a confidence interval.
 
 Both predict the held-out records. The comparison is paired: `Differences` sums the differences between the two models'
 squared errors on the same records, and gives a confidence interval for their mean.
@@ -51,23 +51,23 @@ class Scored:
 
 @dataclass(frozen=True)
 class Comparison:
-    """How the federated model compares with one trained only on an organisation's data, on its held-out records.
+    """How the global model compares with one trained only on an organisation's data, on its held-out records.
 
     Attributes:
         task: The task's id.
-        model: The federated model's position in the task's sequence of committed models.
+        model: The global model's position in the task's sequence of committed models.
         records: The number of held-out records.
-        common: The performance of the federated model.
+        common: The performance of the global model.
         own: The performance of the local model, which was trained only on the organisation's data.
         usual: The performance of the trivial baseline, which always predicts the most frequent label or the mean.
         answer: The baseline's prediction in words, such as `no`.
-        only_common: The number of records for which only the federated model is right, or is closer.
+        only_common: The number of records for which only the global model is right, or is closer.
         only_own: The number of records for which only the local model is right, or is closer.
         chance: The p-value: how often equally good models would differ at least this much.
-        verdict: `common` if the federated model is better, `own` if the local one is; `none` if the data do not show a
+        verdict: `common` if the global model is better, `own` if the local one is; `none` if the data do not show a
             difference; `few` if too few records are held out.
         sentence: The comparison in words.
-        share: The fraction by which the federated model reduces the local model's error; None if that error is 0.
+        share: The fraction by which the global model reduces the local model's error; None if that error is 0.
         low: The lower limit of the 95% confidence interval of `share`; negative if the error may be larger.
         high: The upper limit of that interval.
         needed: The number of held-out people needed to show a difference of this size; None if it would be too many.
@@ -101,7 +101,7 @@ class Comparison:
 
     @classmethod
     def kept(cls, private: Path, task: str) -> Self | None:
-        """Load the saved comparison of a task's federated model with the local model; None if missing or unreadable."""
+        """Load the saved comparison of a task's global model with the local model; None if missing or unreadable."""
         return read_cache(private / task / _FILE, cls._from_json, None)
 
     @classmethod
@@ -118,14 +118,14 @@ def compare(
     own: ModelBlob | Ridge,
     private: Path | None = None,
 ) -> Comparison:
-    """Compare the federated model with a model trained only on local data, on the trainer's held-out records.
+    """Compare the global model with a model trained only on local data, on the trainer's held-out records.
 
     Args:
         trainer: The organisation's trainer. It must have `holdout_answers`, which predicts the held-out records.
         task: The task's training settings.
         name: The task's ID.
-        number: The federated model's position in the task's sequence of committed models.
-        common: The federated model's weights.
+        number: The global model's position in the task's sequence of committed models.
+        common: The global model's weights.
         own: The model that was trained only on the organisation's data.
         private: The organisation's private folder. If given, the comparison is logged there, and the result says how
             many tasks have been evaluated on the same records.
@@ -139,13 +139,13 @@ def compare(
 def compare_predictions(
     holdout: HoldoutPredictions, task: TrainingTask, name: str, number: int, private: Path | None = None
 ) -> Comparison:
-    """Compare the federated model with an organisation's local model, from their predictions on held-out records.
+    """Compare the global model with an organisation's local model, from their predictions on held-out records.
 
     Args:
         holdout: The true labels and both models' predictions.
         task: The task's training settings.
         name: The task's ID.
-        number: The federated model's position in the task's sequence of committed models.
+        number: The global model's position in the task's sequence of committed models.
         private: The organisation's private folder. If given, the comparison is logged there, and the result says how
             many tasks have been evaluated on the same records.
     """
@@ -185,9 +185,9 @@ def _relative_to_own_error(part: float, sums: Differences) -> float | None:
 
 
 def _score_models(holdout: HoldoutPredictions, terms: DataSpec | None) -> tuple[list[Scored], tuple[Mask, Mask]]:
-    """Score the federated model, the local model and a constant prediction on the held-out records.
+    """Score the global model, the local model and a constant prediction on the held-out records.
 
-    Return the three scores, and two masks of records: where the federated model succeeds, and where the local model
+    Return the three scores, and two masks of records: where the global model succeeds, and where the local model
     does. To succeed is to predict the right class or, for a numeric target, to be closer than the other model.
     """
     predictions = (holdout.common, holdout.own, holdout.guess)

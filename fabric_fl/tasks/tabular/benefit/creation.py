@@ -1,4 +1,4 @@
-"""Create the follow-up task that compares a finished task's federated model with local models, unless it exists.
+"""Create the follow-up task that compares a finished task's global model with local models, unless it exists.
 
 The task uses masking (secure aggregation), and measures the combined benefit for all organisations.
 """
@@ -24,7 +24,7 @@ _AGREED = ("trainers", "validators", "q", "model", "data", "max_examples", "quan
 
 
 def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task | None:
-    """Return the follow-up task that compares the federated model with local ones, and create it if needed.
+    """Return the follow-up task that compares the global model with local ones, and create it if needed.
 
     The result is None unless `task` has ended with a model that may be compared.
 
@@ -44,7 +44,7 @@ def ensure_benefit_task(ledger: FLLedger, store: BlobStore, task: Task) -> Task 
 
 
 def why_no_benefit(ledger: FLLedger, task: Task) -> str:
-    """Return a sentence that says why a task's federated model cannot be compared with all local models; else "".
+    """Return a sentence that says why a task's global model cannot be compared with all local models; else "".
 
     That comparison (the combined benefit) publishes held-out errors summed over all organisations. It is rejected if
     its task ID would be too long, or if it would allow a differencing attack. Organisations hold out the same records

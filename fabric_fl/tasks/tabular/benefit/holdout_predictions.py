@@ -1,4 +1,4 @@
-"""Predict the held-out records with the federated model, an organisation's own model and a trivial baseline."""
+"""Predict the held-out records with the global model, an organisation's own model and a trivial baseline."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ _GROUP_NOUNS: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "mach
 
 @dataclass(frozen=True)
 class HoldoutPredictions:
-    """The true labels of the held-out records, and the predictions of the federated model and two baselines.
+    """The true labels of the held-out records, and the predictions of the global model and two baselines.
 
     Labels and predictions have the shape `[records, outputs]`. For classification, the predictions are probabilities.
 
     Attributes:
         truth: The labels.
-        common: The federated model's predictions.
+        common: The global model's predictions.
         own: The predictions of the model that was trained only on this organisation's data.
         guess: The trivial baseline's predictions: the mean label of the training records.
         classes: Whether the predictions are class probabilities.
@@ -55,9 +55,9 @@ class HoldoutPredictions:
 
     @classmethod
     def of(cls, trainer: Trainer, task: TrainingTask, common: ModelBlob, own: ModelBlob | Ridge) -> Self:
-        """Predict a trainer's held-out records with the federated model, the local model and a constant baseline.
+        """Predict a trainer's held-out records with the global model, the local model and a constant baseline.
 
-        `common` is the federated model, and `own` the model that was trained only on this organisation's data.
+        `common` is the global model, and `own` the model that was trained only on this organisation's data.
 
         Raises:
             DataError: There is no holdout, or the trainer returns no predictions for it (FL-DATA-HOLDOUT).
@@ -115,7 +115,7 @@ class HoldoutPredictions:
         return bool((self.truth.sum(axis=1) == 1).all())
 
     def differences(self) -> Differences:
-        """Return held-out error sums for a paired comparison of the local model, federated model and constant guess.
+        """Return held-out error sums for a paired comparison of the local model, global model and constant guess.
 
         The errors are squared errors. For classification, the result also counts each one's correct predictions.
         """

@@ -1,4 +1,4 @@
-"""Train the model that an organisation would have with only its own records, as a baseline for the federated one.
+"""Train the model that an organisation would have with only its own records, as a baseline for the global one.
 
 It is the task's network, or a ridge regression if that is better in five-fold cross-validation on the training records:
 a network that was designed for many organisations learns little from the records of a small one.
@@ -105,7 +105,7 @@ def train_local_baseline(
     times: int,
     like: AsInTask | None = None,
 ) -> ModelBlob | Ridge:
-    """Train a model on this organisation's data only, as the baseline with which the federated model is compared.
+    """Train a model on this organisation's data only, as the baseline with which the global model is compared.
 
     It is the task's network or a ridge regression, whichever is better in cross-validation. If the data is not a table,
     it is always the network. The arguments are those of `train_local_model`.

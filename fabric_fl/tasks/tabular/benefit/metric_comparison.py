@@ -1,4 +1,4 @@
-"""Compare the common model with a local one by the metrics of a user's own `evaluate`, with confidence intervals.
+"""Compare the global model with a local one by the metrics of a user's own `evaluate`, with confidence intervals.
 
 `evaluate` returns figures for a whole holdout, and none for single records. So both models are measured again without
 each of some groups of records, and the spread of their differences gives its standard error. Unlike measuring the
@@ -28,13 +28,13 @@ Metrics = Mapping[str, float]
 
 @dataclass(frozen=True)
 class MetricComparison:
-    """How the common model compares with one that your `fit` has trained on your data only, on your held-out records.
+    """How the global model compares with one that your `fit` has trained on your data only, on your held-out records.
 
     Attributes:
         task: The task's ID.
-        model: The number of the common model.
+        model: The number of the global model.
         records: The number of held-out records; None if they cannot be counted.
-        common: What `evaluate` returns for the common model.
+        common: What `evaluate` returns for the global model.
         own: What `evaluate` returns for the local model.
         intervals: By metric, the 95% confidence interval of `common` minus `own`. There is none for fewer than ten
             records or events, for a holdout that cannot be divided, for a metric that some of the records cannot give,
@@ -90,7 +90,7 @@ class MetricComparison:
             return f"It is not known how certain the difference on your {records} is: {self._obstacle()}."
         if self.verdict == "none":
             return f"Your {records} do not show a difference in the loss. {LUCK}"
-        better = "the common model" if self.verdict == "common" else "your own model"
+        better = "the global model" if self.verdict == "common" else "your own model"
         return f"On your {records}, {better} has the lower loss. {LUCK}"
 
     def __str__(self) -> str:

@@ -1,4 +1,4 @@
-"""Compare the squared errors of a locally trained and the federated model on held-out records, by a paired t-test.
+"""Compare the squared errors of a locally trained and the global model on held-out records, by a paired t-test.
 
 For each held-out record, d = (y - own)² - (y - common)², where y is the outcome, with yes and no as 1 and 0. A few sums
 give the mean of d with its confidence interval, also for several organisations together.
@@ -38,14 +38,14 @@ class Differences:
     Attributes:
         people: Number of held-out people.
         records: Number of held-out records.
-        nearer: Σ d over people, where d is the local model's squared error minus the common model's, summed over the
+        nearer: Σ d over people, where d is the local model's squared error minus the global model's, summed over the
             person's records.
         squares: Σ d².
         own: The sum of the local model's squared errors.
-        common: The sum of the common model's squared errors.
+        common: The sum of the global model's squared errors.
         guess: The sum of the squared errors of a constant guess, the mean outcome of the training records.
         right_own: Number of records that the local model classifies correctly.
-        right_common: Number of records that the common model classifies correctly.
+        right_common: Number of records that the global model classifies correctly.
         right_guess: Number of records that have the commonest outcome.
         others: Number of records without the commonest outcome; for a numeric outcome, the number of people.
     """
@@ -70,11 +70,11 @@ class Differences:
         guess: Float64,
         people: npt.NDArray[np.int64] | None = None,
     ) -> Self:
-        """Return the sums for a paired t-test of a locally trained model against the federated one.
+        """Return the sums for a paired t-test of a locally trained model against the global one.
 
         Args:
             own: Squared error of the locally trained model for each held-out record, `[records]`.
-            common: Squared errors of the federated model.
+            common: Squared errors of the global model.
             guess: Squared errors of always predicting the mean outcome of the training records.
             people: Index of each record's person, from 0; None if each person has one record.
         """
@@ -90,7 +90,7 @@ class Differences:
 
     @property
     def error(self) -> float:
-        """Return the standard error of Σ d, where d is a person's squared error: local model minus federated model."""
+        """Return the standard error of Σ d, where d is a person's squared error: local model minus global model."""
         if self.people < 2:
             return math.inf
         spread = max(0.0, self.squares - self.nearer**2 / self.people)
@@ -98,7 +98,7 @@ class Differences:
 
     @property
     def p(self) -> float:
-        """Return the two-sided p-value for equal mean squared errors of the locally trained and the federated model."""
+        """Return the two-sided p-value for equal mean squared errors of the locally trained and the global model."""
         if self._is_equal or not self.error:
             return float(self._is_equal)
         return 1.0 if self.people < 2 else t_p(self.nearer / self.error, self.people - 1)
@@ -130,7 +130,7 @@ class Differences:
     def needed(self) -> int | None:
         """Return how many held-out people would detect, with 80% power, the observed gap in squared error.
 
-        The gap is between the locally trained and the federated model. The result is None if the gap is 0, if there are
+        The gap is between the locally trained and the global model. The result is None if the gap is 0, if there are
         fewer than two people, or if the number is too large to report.
         """
         if self._is_equal or self.people < 2:
@@ -139,13 +139,13 @@ class Differences:
         return None if number > _MAX_SAMPLE_SIZE else max(math.ceil(number), MIN_PEOPLE)
 
     def sentence(self, baseline: str, who: str) -> str:
-        """Return in words how the federated model's errors compare with those of a locally trained model.
+        """Return in words how the global model's errors compare with those of a locally trained model.
 
         Args:
             baseline: Phrase for the local model's errors: "your own model's", or "those of their own models".
             who: Plural noun for the counted units, such as "records" or "patients".
         """
-        comparison = f"the common model's errors are {self._relative_size_phrase(baseline)}"
+        comparison = f"the global model's errors are {self._relative_size_phrase(baseline)}"
         if self.verdict == "few":
             return f"{comparison}. Too few are held out to detect a difference."
         if self.verdict != "none":

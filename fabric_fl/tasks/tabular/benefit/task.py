@@ -1,6 +1,6 @@
 """Define the follow-up task that sums the held-out errors of the federated and local models, by secure aggregation.
 
-In this one-round benefit task, each organisation compares the federated model with its own on held-out records. Only
+In this one-round benefit task, each organisation compares the global model with its own on held-out records. Only
 the sums of `Differences` leave it, and only their total over all organisations is readable. The held-out patients must
 be the same as an earlier analysis's, or differ in at least the minimum cell size: otherwise the difference of two
 totals would reveal single patients. `prepare` excludes records to ensure that.
@@ -41,7 +41,7 @@ _COUNT = len(fields(Differences))
 
 
 def allows_benefit(task: Task) -> bool:
-    """Return whether a task's settings allow a follow-up task to compare its federated model with local models.
+    """Return whether a task's settings allow a follow-up task to compare its global model with local models.
 
     That comparison publishes held-out errors summed over all organisations. The task must use secure aggregation, and a
     model that predicts held-out records of tables. It must not be a linked analysis, and must not have opted out of the
@@ -74,7 +74,7 @@ def _zero_model() -> ModelBlob:
 
 
 def benefit_spec(task: Task, number: int) -> dict[str, Any]:
-    """Return the specification, for tasks:Create, of a follow-up task that compares a federated model with local ones.
+    """Return the specification, for tasks:Create, of a follow-up task that compares a global model with local ones.
 
     Args:
         task: The finished task.
@@ -93,7 +93,7 @@ def benefit_spec(task: Task, number: int) -> dict[str, Any]:
 
 
 def evaluated_model(benefit_task: Task) -> int:
-    """Return the sequence number of the federated model that a follow-up task compares with the local models."""
+    """Return the sequence number of the global model that a follow-up task compares with the local models."""
     return int(json.loads(benefit_task.model.architecture)["model"])
 
 

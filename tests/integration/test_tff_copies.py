@@ -54,12 +54,16 @@ def test_records_that_two_local_clients_share_are_copies(train_on, records):
 
 def test_a_repeat_is_found_anywhere_in_a_pipeline_unless_it_copies_no_record(tf, records):
     data = tf.data.Dataset
+    halves = [records.shard(2, 0), records.shard(2, 1)]
+    turns = data.range(2).repeat(30)
     repeating = {
         "endless": records.repeat().take(60),
         "interleaved": data.range(2).interleave(lambda number: records.shard(2, number).repeat(2)),
         "by label": records.flat_map(lambda row: data.from_tensors(row).repeat(1 + 4 * row["y"])),
         "balanced": data.sample_from_datasets([records.take(5).repeat(), records.skip(5)]).take(60),
         "fused": data.apply(records, tf.data.experimental.shuffle_and_repeat(10, 2)),
+        "copies in turn": data.choose_from_datasets([halves[0].repeat(2), halves[1]], turns),
+        "selector as records": data.choose_from_datasets([turns, turns], turns),
     }
     single = {
         "plain": records.shuffle(60).batch(8),
@@ -67,6 +71,8 @@ def test_a_repeat_is_found_anywhere_in_a_pipeline_unless_it_copies_no_record(tf,
         "one epoch for each client": data.range(2).interleave(lambda number: records.shard(2, number).repeat(1)),
         "constant weight": data.zip(records, data.from_tensors(1.0).repeat()),
         "mixed": data.sample_from_datasets([records.take(5), records.skip(5)]),
+        "in turn": data.choose_from_datasets(halves, turns),
+        "in turn until one ends": data.choose_from_datasets(halves, data.range(2).repeat().take(99)),
     }
 
     assert [name for name, each in (repeating | single).items() if DatasetGraph(each).has_repeat] == list(repeating)

@@ -16,7 +16,7 @@ FILE = WHOLE_JOBS
 _CONVERGENCE = "convergence.png"
 
 _HEADLINE = """\
-Only fabric-fl verifies and scores each round, and we tuned it on these jobs.
+Only fabric-fl verifies and scores each round, and we tuned it on these benchmarks.
 [Measured](docs/measurements/measured.md) has the method."""
 _DEPLOYMENTS = """\
 ## Deployments

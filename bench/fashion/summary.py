@@ -95,8 +95,8 @@ def headline(saved: Saved) -> str:
     ratios = {run.name: ours["seconds"] / theirs["seconds"] for run, ours, _, theirs in _beside_flower(saved)}
     if (fabric := ratios.pop("fabric", None)) and ratios:
         sentences.append(
-            f"In a simulation, a job takes {min(ratios.values()):.2f} to {max(ratios.values()):.2f} of Flower's time "
-            f"on devnet, and {fabric:.2f} on Fabric."
+            f"Beside Flower's simulation, a job takes {min(ratios.values()):.2f} to {max(ratios.values()):.2f} times "
+            f"as long on devnet, and {fabric:.2f} times as long on Fabric."
         )
     return "\n".join(sentences)
 

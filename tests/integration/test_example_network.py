@@ -1,12 +1,11 @@
 """An example's folder keeps its network, and a later example replaces only one that has not been used since."""
 
-import pytest
 from click.testing import CliRunner
 
 import fabric_fl as fl
 from fabric_fl import network
 from fabric_fl.cli import main
-from fabric_fl.cli.examples.run import ExampleError, network_in
+from fabric_fl.cli.examples.run import network_in
 
 
 def run_example(home, name):
@@ -25,5 +24,7 @@ def test_the_kept_network_has_the_last_examples_ledger_and_is_not_replaced_after
     finally:
         network.down(tmp_path / ".network")
 
-    with pytest.raises(ExampleError, match="there is a network"):
-        run_example(tmp_path, "Third")
+    (tmp_path / "schema.yaml").write_text("mine")
+    refused = CliRunner().invoke(main, ["example", "hospital", "--home", str(tmp_path)])
+    assert "there is a network" in refused.stderr
+    assert (tmp_path / "schema.yaml").read_text() == "mine"

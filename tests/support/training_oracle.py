@@ -53,6 +53,7 @@ class Federation:
         self._own = dict.fromkeys(data, self.w)
         self._correction = {member: np.zeros(13) for member in data}
         self._largest_weight = dict.fromkeys(data, 0.0)
+        self._before = self.w
         self._m, self._v = np.zeros(13), np.full(13, float(task["server"].get("initial_preconditioner_value", 0)))
 
     def run_round(
@@ -135,7 +136,8 @@ class Federation:
         else:
             server = self._task["server"]
             is_adaptive = "epsilon" in server
-            changes = np.split(np.sqrt(self._v) if is_adaptive else np.abs(self._m), np.cumsum(TENSORS[:-1]))
+            last_step = np.abs(self.w - self._before) / float(server["learning_rate"])
+            changes = np.split(np.sqrt(self._v) if is_adaptive else last_step, np.cumsum(TENSORS[:-1]))
             largest = np.array([part.max() for part in changes]) * (1.25 if "beta_2" in server else 1)
             needed = np.minimum(16 * np.maximum(largest, median_low(largest[largest > 0])) / unit, bound)
             steps = np.repeat(2 ** np.maximum(0, np.ceil(np.log2(needed / 30_000))), TENSORS)
@@ -168,7 +170,7 @@ class Federation:
         self._correction[member] = total / self._largest_weight[member]
 
     def _step(self, d: np.ndarray) -> None:
-        step = self._task["server"]["step"]
+        step, self._before = self._task["server"]["step"], self.w
         given = {name: float(value) for name, value in self._task["server"].items() if name != "step"}
         if step in ("fedavg", "fedavgm"):
             self._m = given.get("momentum", 0) * self._m + d

@@ -14,11 +14,12 @@ def run_example(home, name):
         me.ledger.register(name)
 
 
-def test_the_kept_network_has_the_last_examples_ledger_and_is_not_replaced_after_use(tmp_path):
+def test_the_kept_network_has_the_last_examples_ledger_and_is_not_replaced_after_use(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
     run_example(tmp_path, "First")
     run_example(tmp_path, "Second")
     try:
-        assert CliRunner().invoke(main, ["network", "up", "--home", str(tmp_path / ".network")]).exit_code == 0
+        assert CliRunner().invoke(main, ["network", "up"]).exit_code == 0
         with fl.connect(tmp_path / ".network/org1") as me:
             assert [each.name for each in me.ledger.participants()] == ["Second"]
     finally:

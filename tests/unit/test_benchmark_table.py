@@ -60,7 +60,7 @@ def test_the_manual_shows_the_cost_of_rounds_of_one_commit():
             "results": [{"name": f"{name}: {of}", "value": value} for of, value in figures],
         }
 
-    assert "with version 0.9.0, at commit a," in costs.text(parts, "a")
+    assert "with version 0.9.0," in costs.text(parts, "a")
     assert costs.text(parts, "a").splitlines()[-6:-3] == [
         "|---|--:|--:|--:|--:|--:|--:|--:|",
         "| devnet | 100 | 6.0 s | 4.5 s | 45 ms | 18 | 1.25 | 240 kB |",

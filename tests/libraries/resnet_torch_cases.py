@@ -112,4 +112,6 @@ def test_with_a_frozen_backbone_both_remedies_are_as_good_as_plain_fedavg(tmp_pa
 def test_the_guide_prints_what_it_shows(tmp_path):
     resnet(18)
 
-    follow_example(Page.read("fine-tuning.md"), tmp_path)
+    (printed,) = follow_example(Page.read("fine-tuning.md"), tmp_path, r"≈[\d.]+").values()
+
+    assert [float(line.split()[-1]) for line in printed.out.splitlines()] == pytest.approx([0.92, 0.69], abs=0.05)

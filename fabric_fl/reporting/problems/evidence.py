@@ -12,6 +12,7 @@ from fabric_fl.aggregation.millionths import COMPARED_MODEL, metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.reporting.history import Figures, round_metrics, stored_models
+from fabric_fl.reporting.score_findings import AssessedRound
 from fabric_fl.reporting.series_names import next_name
 from fl_chaincode.records import RUNNING, Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
 
@@ -35,6 +36,7 @@ class Evidence:
         openings: The scores and metrics that validators revealed in these rounds.
         compared: Those of the round in which validators compared their own updates with the others'.
         accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
+        assessed: The recent rounds that `score_findings` has assessed, so that a job assesses each only once.
         overlong_here: In a task without a guard, the overlong updates that a job has measured itself: their lengths in
             per cent of the usual one, by round and sender.
     """
@@ -49,6 +51,7 @@ class Evidence:
         self.openings: Sequence[Opening] = ()
         self.compared: Sequence[Opening] = ()
         self.accounts: Sequence[Merit] = ()
+        self.assessed: dict[int, AssessedRound] = {}
         self.overlong_here: dict[int, Mapping[str, int]] = {}
         self._ledger = ledger
         self._is_training = kind_of(task.model.kind).continues
@@ -133,6 +136,7 @@ class Evidence:
         if compared:
             self.compared = [opening for opening in openings if opening.round == compared[0].round]
         self.openings = [opening for opening in (*self.openings, *openings) if opening.round >= recent[0].round]
+        self.assessed = {number: each for number, each in self.assessed.items() if number >= recent[0].round}
         self.losses |= {each.j: metric_values(each.metrics)["loss"] for each in settled if "loss" in each.metrics}
 
     def _claimed_examples(self, model: Model) -> Mapping[str, int]:

@@ -56,7 +56,8 @@ def test_the_third_failure_in_a_row_counts_until_that_work_succeeds(tmp_path):
         with attempts.attempt("scoring"):
             pass
         assert attempts.failing is None
-        assert not list(tmp_path.iterdir())
+        assert not any(file.read_bytes() for file in tmp_path.iterdir())
+    assert not list(tmp_path.iterdir())
 
 
 def test_one_job_that_retries_counts_once(tmp_path):

@@ -140,6 +140,21 @@ def test_a_validator_that_returns_commits_the_result_of_a_quorum_that_is_away():
     assert history.ledger.model(TASK, 1).included == ("Org1", "Org2")
 
 
+def test_a_restarted_validator_keeps_the_model_that_it_has_attested_although_a_late_update_has_come():
+    history = run(LATE_UPDATE, ("Org1/1/attested/1", "killed", 170), ("Org2/1/scored/1", "frozen", 200))
+
+    assert history.ledger.model(TASK, 1).included == ("Org1", "Org2")
+    assert history.faults.seen["Org1/1/aggregated"] == 2  # once in each of its jobs
+
+
+def test_a_validator_that_lacks_some_of_a_quorums_updates_attests_no_other_sum():
+    away = [(f"{member}/1/attested/1", "switched off", 900) for member in ("Org1", "Org2")]
+
+    history = run(("Org3/1/published/1", "killed", 100), *away, min_updates=1)
+
+    assert {each.attestation.included for each in history.ledger.attestations(TASK, 1)} == {tuple(THREE)}
+
+
 def test_a_validator_that_has_missed_the_second_attempt_attests_it_late():
     history = run(
         LATE_UPDATE,
@@ -230,6 +245,16 @@ def test_nobody_waits_for_the_scores_of_a_validator_that_was_outvoted():
 
     assert "Org4" not in history.ledger.model(TASK, 1).included
     assert history.chain.settled_at[1] < 2 * NO_SIGN_S + 3 * 100
+
+
+def test_nobody_waits_for_an_outvoted_validator_that_stays_away():
+    faults = [(f"{member}/1/published/1", "killed", 400) for member in ("Org1", "Org2", "Org5")]
+    faults += [LATE_UPDATE, ("Org4/1/attested/1", "killed", inf)]
+
+    history = run(*faults, members=FIVE, minority=["Org4"], rounds=1)
+
+    assert history.ledger.model(TASK, 1).included == tuple(FIVE)
+    assert seconds(history) < 400 + WORK_S
 
 
 def test_a_job_that_is_started_again_and_again_without_working_is_not_waited_for():

@@ -110,7 +110,7 @@ def test_a_backup_restores_one_peer_or_the_whole_network(folder: Path) -> None:
     wait_for(lambda: heights(place, load(place))["peer0-org2"] >= height, 60)
     assert registered(folder, "org2") == "after"
 
-    shell(folder, block("network restore").splitlines()[0])
+    shell(folder, block("network restore /mnt/backup/fabric-fl\n").splitlines()[0])
 
     assert registered(folder, "org2") == "before"
     register(folder, "again")

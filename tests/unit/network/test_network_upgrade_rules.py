@@ -182,3 +182,17 @@ def test_a_copy_serves_its_own_rules_whatever_is_installed(tmp_path, monkeypatch
     save_served(home, Served(Rules.installed("fl")))
     delete_unused_copies(home, load_served(home, "fl"))
     assert not (home.root / copied.command[1]).exists()
+
+
+def test_a_copy_of_the_rules_is_compiled_and_only_its_owner_can_enter_its_folders(tmp_path):
+    home = Home.at(tmp_path)
+    before = os.umask(0o022)
+    try:
+        load_served(home, "fl")
+    finally:
+        os.umask(before)
+
+    paths = list(Layout.of(home).contracts.rglob("*"))
+    endings = [path.suffix for path in paths]
+    assert endings.count(".pyc") == endings.count(".py") > 0
+    assert {path.stat().st_mode & 0o777 for path in paths if path.is_dir()} == {0o700}

@@ -4,7 +4,7 @@ Three organisations on devnet teach all-MiniLM-L6-v2 which package of Python's s
 Half of each one's examples are from one package. They train the upper three of the six layers, and a new head. All
 runs have the same initial weights and the same order of examples.
 
-It needs PyTorch and transformers, and downloads the model. The table is in precision.md.
+It needs PyTorch and transformers, and downloads the model. The table is in large-models-measured.md.
 """
 
 from __future__ import annotations

@@ -337,7 +337,7 @@ def test_each_installation_command_of_the_docs_works(pip, wheels, tmp_path):
     else:
         subprocess.run([sys.executable, "-m", "venv", programs.parent], env=outside(), check=True)
     install(UV, "pip", "install", "--quiet", "--python", programs / "python", f"{wheels[0]}[examples]")
-    _with_uv, ways, brackets, extras = code_blocks(ROOT / "docs/start/installing.md")
+    _with_uv, ways, brackets, extras, _current_tensorflow = code_blocks(ROOT / "docs/start/installing.md")
     assert len(ways.splitlines()) == 3
 
     for command, folder in zip(ways.splitlines(), (ROOT, tmp_path, wheels[0].parent), strict=True):

@@ -15,6 +15,7 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple, Self
 
@@ -229,10 +230,10 @@ class Shell:
 def activated(*first: Path, **variables: str) -> dict[str, str]:
     """Return the variables of a shell in which this Python's environment is active, with `first` before it on PATH."""
     path = os.pathsep.join(map(str, (*first, Path(sys.executable).parent, os.environ["PATH"])))
-    return {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED} | {
-        "PATH": path,
-        **variables,
-    }
+    inherited = {name: value for name, value in os.environ.items() if name not in _NOT_INHERITED}
+    # A network would use Fabric's programs if it found them, but the libraries' environment lacks the extra `ca`.
+    engine = {} if find_spec("hfc") else {"ENGINE": "devnet"}
+    return inherited | engine | {"PATH": path, **variables}
 
 
 def output_of(command: str, printed: Mapping[str, Printed]) -> Printed:

@@ -15,7 +15,7 @@ from chaos.history import History
 from chaos.schedule import COMPANIES, PATIENCE_S, Burst, Fault, Schedule
 
 _LIMIT_S = 120.0
-_MISSED_BLOCKS = 2000
+_MISSED_BLOCKS = 2000  # more than the slowed peer can fetch during the check
 _CATCHING_UP_S = 75.0  # longer than any first pause before a restart
 
 

@@ -210,7 +210,8 @@ def test_the_services_renew_their_certificates(sites: Companies) -> None:
 
 def test_a_site_that_loses_its_disk_during_a_masked_task_is_restored_and_finishes_it(sites: Companies) -> None:
     org1, org3 = sites["org1"], sites["org3"]
-    # An update may be lost with the disk. The wait for it must end before a renewal restarts the jobs.
+    # org3's update may be lost with its disk. Certificates are renewed every few minutes here, which restarts the jobs
+    # and their waits. So only a short deadline lets the others give up on that update.
     create(org1, "masked", FOUNDERS, rounds=25, patience_s=30, **MASKED)
     await_model(org1, "masked", 1)
     org3.shell(printed("network backup"))

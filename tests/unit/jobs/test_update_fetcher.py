@@ -1,6 +1,7 @@
 """Fetching updates from other members' stores: what is hashed once, what is kept, and stores with wrong bytes."""
 
 import hashlib
+import queue
 import socket
 import threading
 from dataclasses import replace
@@ -306,6 +307,31 @@ def test_gather_does_not_block_on_a_slow_store(tmp_path):
     inputs = intake.gather([update], lambda _: ["Org1MSP"], None)
     assert [input_.path for input_ in inputs] == [reader.path]
     assert not intake.fetching
+
+
+def test_downloads_begin_in_the_given_order_and_four_at_a_time(tmp_path):
+    """Each validator has its own order, so that they do not all download from one store at once."""
+    reader, begun, may_end = SlowReader(tmp_path / "blob"), queue.SimpleQueue(), threading.Semaphore(0)
+
+    def fetch(digest, size, sources):
+        begun.put(digest)
+        may_end.acquire(timeout=30)
+        return reader.path
+
+    reader.fetch = fetch
+    digests = [f"{number:064}" for number in range(100)]
+    updates = [UpdateInput(f"Org{number}MSP", None, digest, 7, 1) for number, digest in enumerate(digests)]
+    UpdateFetcher(reader, None).gather(updates, lambda who: [who], None, wait_s=0)
+
+    first = {begun.get(timeout=30) for _ in range(4)}
+    with pytest.raises(queue.Empty):
+        begun.get(timeout=0.1)
+    later = []
+    for _ in digests[4:]:
+        may_end.release()
+        later.append(begun.get(timeout=30))
+    may_end.release(4)
+    assert (first, later) == (set(digests[:4]), digests[4:])
 
 
 def test_gather_waits_for_a_running_fetch_and_does_not_repeat_it(round_, monkeypatch):

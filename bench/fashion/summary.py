@@ -225,7 +225,7 @@ def best_settings(saved: Saved) -> str:
         + f". It was the best algorithm in the runs below, {100 * (best - worst):.1f} points ahead of the worst."
     )
     if len(others := _ranking(saved, "two-classes")) > 1:
-        advice += f" With two classes each, {others[0][0].label} was the best and {others[-1][0].label} the worst."
+        advice += f" With two classes each, {others[0][0].label} ended highest and {others[-1][0].label} lowest."
     return advice
 
 

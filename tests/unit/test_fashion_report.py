@@ -67,7 +67,7 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     assert "row reach 90.0%" in pages["docs/measurements/algorithms.md"]
     assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measurements/algorithms.md"]
     assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/measurements/algorithms.md"]
-    assert "With two classes each, FedAdam was the best" in pages["docs/measurements/algorithms.md"]
+    assert "With two classes each, FedAdam ended highest" in pages["docs/measurements/algorithms.md"]
     assert [path.name for path in tmp_path.glob("*.png")] == ["convergence.png"]
 
 

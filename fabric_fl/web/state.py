@@ -91,11 +91,17 @@ class Service:
         """Yield a consistent snapshot of the copy of the ledger.
 
         Raises:
-            CopyMissing: The copy is still being built.
+            CopyMissing: The copy is still being built: it cannot be read, or may not have reached a requested record.
         """
+        following = self.following  # Read before the snapshot, so that a new block does not make it look incomplete.
         try:
             with self.mirror.reading() as snapshot:
-                yield snapshot
+                try:
+                    yield snapshot
+                except FabricFLError as error:
+                    if _is_not_found(error) and following.may_lack_blocks(snapshot.height):
+                        raise CopyMissing(f"the copy of the ledger is catching up; so far, {error.message}") from error
+                    raise
         except sqlite3.OperationalError as error:
             if not self.following.problem:
                 self._follower.renew()  # The copy's file may have been deleted, so restart the stream of blocks.
@@ -211,4 +217,8 @@ def status_of(error: FabricFLError) -> int:
         return 503
     if error.code == "FL-PAGE-ROLE":
         return 403
-    return 404 if error.code.endswith("-UNKNOWN") else 422
+    return 404 if _is_not_found(error) else 422
+
+
+def _is_not_found(error: FabricFLError) -> bool:
+    return error.code.endswith("-UNKNOWN")

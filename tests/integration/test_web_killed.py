@@ -5,6 +5,7 @@ import http.client
 import re
 import signal
 import threading
+import urllib.error
 import urllib.parse
 import urllib.request
 
@@ -45,9 +46,19 @@ def participants(tmp_path_factory):
 
 
 def read(url: str, path: str) -> str:
-    """Return a page without the number of what its process has told open pages."""
-    with urllib.request.urlopen(url + path, timeout=60) as answer:
-        return re.sub(r"seen=\d+", "", answer.read().decode())
+    """Return a page without its process's change counter. Ask again while the server says that it builds its copy."""
+
+    def page() -> str:
+        try:
+            with urllib.request.urlopen(url + path, timeout=60) as answer:
+                return answer.read().decode()
+        except urllib.error.HTTPError as error:
+            with error:
+                if error.code != 503:
+                    raise
+            return ""
+
+    return re.sub(r"seen=\d+", "", wait_for(page))
 
 
 def create(url: str, token: str) -> str:

@@ -2,6 +2,7 @@
 
 import contextlib
 import csv
+import dataclasses
 import http.client
 import io
 import json
@@ -17,6 +18,7 @@ from scenes import RUNNING, Consortium, consortium
 from served_pages import ATTRIBUTES, ServedPages
 from waiting import wait_for
 
+from fabric_fl.ledger.mirror import MirrorProgress
 from fabric_fl.ledger.status import Action
 from fabric_fl.reporting.actions import duty_of
 from fabric_fl.web.state import ChangeNotifier
@@ -249,6 +251,47 @@ def test_deleted_mirror_gives_status_503(played, tmp_path):
 
         assert pages.get("/tasks").status == 503
         assert pages.get("/api/v1/tasks").json["code"] == "FL-COORDINATOR-COPY"
+
+
+@pytest.mark.parametrize(
+    "progress",
+    [MirrorProgress(), MirrorProgress(height=1, behind=9, problem=""), MirrorProgress(height=10, problem="")],
+    ids=["the server has just started", "it rebuilds the copy", "another process rebuilds the copy"],
+)
+def test_a_task_that_the_copy_has_not_reached_gives_status_503(played, tmp_path, progress):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(None, tmp_path, organisation) as pages:
+        pages.service._follower.following = progress
+
+        page, answer = pages.get(f"/tasks/{TASK}"), pages.get(f"/api/v1/tasks/{TASK}")
+
+        assert (page.status, page.headers["Retry-After"]) == (503, "1")
+        assert (answer.status, answer.json["code"]) == (503, "FL-COORDINATOR-COPY")
+        assert pages.get("/nowhere").status == 404
+
+        pages.ledger = played.ledger
+        pages.follow()
+
+        assert pages.get(f"/tasks/{TASK}").status == 200
+
+
+@pytest.mark.parametrize("problem", ["", "the peer does not answer"])
+def test_a_task_that_a_complete_copy_lacks_gives_status_404(played, tmp_path, monkeypatch, problem):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(played.ledger, tmp_path, organisation) as pages:
+        follower, reading = pages.service._follower, pages.service.mirror.reading
+        progress = MirrorProgress(height=len(played.ledger.blocks), problem=problem)
+        follower.following = progress
+
+        @contextlib.contextmanager
+        def reading_while_a_block_arrives():
+            with reading() as snapshot:
+                follower.following = dataclasses.replace(progress, height=progress.height + 1)
+                yield snapshot
+
+        monkeypatch.setattr(pages.service.mirror, "reading", reading_while_a_block_arrives)
+
+        assert pages.get("/api/v1/tasks/other").status == 404
 
 
 def test_rapid_changes_are_coalesced_into_one_notification():

@@ -32,7 +32,7 @@ Health = Callable[[], Sequence[Finding]]
 
 
 class CopyMissing(FabricFLError):  # noqa: N818 -- it names the condition
-    """The web server's local copy of the ledger cannot be read yet, usually because it is still being built."""
+    """The web server's local copy of the ledger cannot be read yet, or may not have reached a record yet."""
 
     code = "FL-COORDINATOR-COPY"
     remedy = "Ask again in a moment."
@@ -91,7 +91,7 @@ class Service:
         """Yield a consistent snapshot of the copy of the ledger.
 
         Raises:
-            CopyMissing: The copy is still being built: it cannot be read, or may not have reached a requested record.
+            CopyMissing: The copy cannot be read yet, or it lacks a requested record and may be behind the ledger.
         """
         following = self.following  # Read before the snapshot, so that a new block does not make it look incomplete.
         try:
@@ -100,7 +100,7 @@ class Service:
                     yield snapshot
                 except FabricFLError as error:
                     if _is_not_found(error) and following.may_lack_blocks(snapshot.height):
-                        raise CopyMissing(f"the copy of the ledger is catching up; so far, {error.message}") from error
+                        raise CopyMissing(f"{error.message}, but the copy of the ledger may be behind") from error
                     raise
         except sqlite3.OperationalError as error:
             if not self.following.problem:

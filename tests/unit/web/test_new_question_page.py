@@ -6,6 +6,7 @@ import io
 import re
 import urllib.parse
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 from contract.contract_scenario import ORG1
@@ -16,6 +17,7 @@ from served_pages import ATTRIBUTES, ServedPages
 from fabric_fl.data import DataSpec, ReadingOptions
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.web.auth.middleware import cookie_name
+from fabric_fl.web.views import new_question
 from fabric_fl.web.views.new_question import resume_sent_questions
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Workspace
@@ -256,7 +258,7 @@ class Organisation:
         self.created.append(draft.spec["id"])
 
 
-def test_restarted_web_interface_resumes_questions_that_were_sent(pages, doctor, question):
+def test_restarted_web_interface_resumes_questions_that_were_sent(pages, doctor, question, monkeypatch):
     doctor.answer(question, kind="soon", trial="no")
     doctor.get(f"{question}/plan")
     drafts, organisation = Drafts(Workspace(pages.folder)), Organisation()
@@ -267,6 +269,11 @@ def test_restarted_web_interface_resumes_questions_that_were_sent(pages, doctor,
     assert organisation.created == ["therapy-relapse"]
 
     drafts.save(replace(draft, task="heart"))  # which has ended
+    resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
+    assert organisation.created == ["therapy-relapse"]
+
+    pages.service.mirror.empty()  # It is rebuilt while the server waits.
+    monkeypatch.setattr(new_question, "time", SimpleNamespace(sleep=lambda _: pages.follow()))
     resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
     assert organisation.created == ["therapy-relapse"]
     pages.taking.forget_ended(pages.service.has_ended)

@@ -255,8 +255,12 @@ def test_deleted_mirror_gives_status_503(played, tmp_path):
 
 @pytest.mark.parametrize(
     "progress",
-    [MirrorProgress(), MirrorProgress(height=1, behind=9, problem=""), MirrorProgress(height=10, problem="")],
-    ids=["the server has just started", "it rebuilds the copy", "another process rebuilds the copy"],
+    [
+        pytest.param(MirrorProgress(), id="the server has just started"),
+        pytest.param(MirrorProgress(problem="the peer does not answer"), id="it has started before its peer"),
+        pytest.param(MirrorProgress(height=1, behind=9, problem=""), id="it rebuilds the copy"),
+        pytest.param(MirrorProgress(height=10, problem=""), id="another process rebuilds the copy"),
+    ],
 )
 def test_a_task_that_the_copy_has_not_reached_gives_status_503(played, tmp_path, progress):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)

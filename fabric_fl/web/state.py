@@ -96,6 +96,8 @@ class Service:
         following = self.following  # Read before the snapshot, so that a new block does not make it look incomplete.
         try:
             with self.mirror.reading() as snapshot:
+                if snapshot.height < following.height and not following.problem:
+                    self._follower.renew()  # Another process has begun a new copy, and may end before it is complete.
                 try:
                     yield snapshot
                 except FabricFLError as error:

@@ -86,6 +86,16 @@ def test_an_interrupted_server_ends_without_an_error(participants):
         assert server.wait(60) == 0
 
 
+def test_a_server_completes_an_abandoned_copy_although_no_new_block_comes(participants):
+    profile, _ = participants
+    with serving(profile) as (_, url):
+        read(url, "/api/v1/tasks/first")
+
+        Mirror.of(profile).empty()
+
+        assert '"first"' in read(url, "/api/v1/tasks/first")
+
+
 def test_a_task_continues_while_web_servers_are_killed_and_lose_their_mirror(participants):
     profile, people = participants
     copy = Mirror(profile / "coordinator" / "ledger.sqlite")

@@ -272,10 +272,12 @@ def test_restarted_web_interface_resumes_questions_that_were_sent(pages, doctor,
     resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
     assert organisation.created == ["therapy-relapse"]
 
-    pages.service.mirror.empty()  # It is rebuilt while the server waits.
     monkeypatch.setattr(new_question, "time", SimpleNamespace(sleep=lambda _: pages.follow()))
-    resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
-    assert organisation.created == ["therapy-relapse"]
+    for task in ("therapy-relapse", "heart"):
+        drafts.save(replace(draft, task=task))
+        pages.service.mirror.empty()  # It is rebuilt while the server waits.
+        resume_sent_questions(pages.service, Workspace(pages.folder), organisation)
+        assert organisation.created == ["therapy-relapse"] * 2
     pages.taking.forget_ended(pages.service.has_ended)
     assert draft.id not in [kept.id for kept in drafts.all()]
 

@@ -1,5 +1,6 @@
 """A job warns if its peer stays behind the orderers, and only then."""
 
+import threading
 from types import SimpleNamespace
 
 import pytest
@@ -42,18 +43,20 @@ def notices_for(monkeypatch, tmp_path, heights):
     """Return the notices of a watch whose looks find these heights below the orderers'; None for no lag."""
     looks = [height and PeerLag(height, 1060) for height in heights]
     notices = []
-    done = []
+    finished_threads = []
 
     def look(_):
         if not looks:
-            done.append(True)
+            finished_threads.append(threading.current_thread())
         return looks.pop(0) if looks else None
 
     monkeypatch.setattr(peer_lag, "_LOOK_S", 0.001)
     monkeypatch.setattr(peer_lag, "peer_lag", look)
     monkeypatch.setattr(ConnectionProfile, "load", lambda folder: folder)
     with PeerLagWatch(SimpleNamespace(file=tmp_path / "participant.json"), notices.append):
-        wait_for(lambda: done, 30)
+        thread = wait_for(lambda: finished_threads, 30)[0]
+    thread.join(30)  # Its last look must not come after the patches are undone.
+    assert not thread.is_alive()
     return notices
 
 

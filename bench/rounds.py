@@ -10,7 +10,6 @@ from statistics import median
 from typing import Any
 
 from bench.child import Child
-from bench.usage import processor_seconds
 from bench.workload import EXAMPLES, ORGANISATIONS, TRAINING
 from fabric_fl import network
 from fabric_fl.blobs import BlobStore
@@ -59,35 +58,14 @@ class Organisations:
         self.store = store
         self._children = children
 
-    def processor(self) -> float:
-        """Return the seconds of processor time that the participants have taken."""
-        return processor_seconds(*(child.pid for child in self._children))
-
-    def run(
-        self,
-        task: str,
-        model: Mapping[str, Any],
-        blob: Path,
-        rounds: int,
-        *,
-        scoring: str = "none",
-        masked: bool = False,
-        in_two_steps: bool = False,
-    ) -> Timing:
+    def run(self, task: str, model: Mapping[str, Any], blob: Path, rounds: int, *, scoring: str = "none") -> Timing:
         """Run a training task on the benchmark network, and return the durations of its rounds and their phases.
-
-        By default, a trainer publishes its update's digest in one transaction, and releases the file only once the
-        round accepts no more updates (`sending: sealed`). `in_two_steps` uses commit-reveal instead, which takes two
-        transactions. `masked` uses secure aggregation.
 
         Raises:
             RuntimeError: The organisations did not end with the same model.
         """
         self.store.put(blob, model["initial"])
-        sending: dict[str, Any] = (
-            {"masking": {"groups": 1}} if masked else {} if in_two_steps else {"sending": "sealed"}
-        )
-        self.ledger.create_task(specification(task, model, rounds, len(self._children), scoring) | sending)
+        self.ledger.create_task(specification(task, model, rounds, len(self._children), scoring))
         for child in self._children:
             child.send(task=task)
         answers = [child.receive() for child in self._children]
@@ -97,23 +75,14 @@ class Organisations:
 
 
 @contextmanager
-def organisations(
-    home: Path, count: int = ORGANISATIONS, engine: str = "devnet", block_ms: int = 0
-) -> Iterator[Organisations]:
-    """Start a network and a training process for each organisation on it.
-
-    Args:
-        home: The network's folder.
-        count: How many organisations.
-        engine: devnet or fabric.
-        block_ms: How long a block waits for more transactions; with 0, only until the previous block is committed.
-    """
-    consortium = replace(Consortium.default(count).on_free_ports(), batch=Batch(timeout_ms=block_ms))
+def organisations(home: Path) -> Iterator[Organisations]:
+    """Start devnet in the folder `home`, and a training process for each organisation on it."""
+    consortium = replace(Consortium.default(ORGANISATIONS).on_free_ports(), batch=Batch(timeout_ms=0))
     try:
-        running = network.up(consortium, home=home, engine=engine)
+        running = network.up(consortium, home=home, engine="devnet")
         with ExitStack() as stack:
             children = [
-                stack.enter_context(Child("bench.organisation", str(folder), str(index), str(count)))
+                stack.enter_context(Child("bench.organisation", str(folder), str(index), str(ORGANISATIONS)))
                 for index, folder in enumerate(running.profiles())
             ]
             ledgers = []
@@ -149,6 +118,7 @@ def specification(task: str, model: Mapping[str, Any], rounds: int, count: int, 
         "aggregation": {"rule": "none"},
         "scoring": {"rule": scoring, "cap_percent": 200}
         | ({"checking_percent": 25} if scoring in ("standing", "merit") else {}),
+        "sending": "sealed",
         "budget": 0,
         "horizon_rounds": rounds,
     }

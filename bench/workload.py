@@ -25,7 +25,6 @@ class Size:
         rounds: Number of rounds to measure. As many TFF rounds run before and after, to even out the machine's other
             load.
         scored: Whether rounds in which validators score the updates are also timed.
-        large: Whether rounds are also timed with the CPU's SHA-256 acceleration disabled.
     """
 
     label: str
@@ -33,7 +32,6 @@ class Size:
     target: float
     rounds: int = 9
     scored: bool = True
-    large: bool = False
 
     @property
     def bytes(self) -> int:
@@ -45,8 +43,8 @@ class Size:
 SIZES = (
     Size("0.1 MB", 125, 1.1),
     Size("1 MB", 464, 1.3),
-    Size("10 MB", 1544, 0.9, large=True),
-    Size("100 MB", 4962, 0.5, rounds=7, scored=False, large=True),
+    Size("10 MB", 1544, 0.9),
+    Size("100 MB", 4962, 0.5, rounds=7, scored=False),
 )
 
 

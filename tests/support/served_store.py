@@ -5,6 +5,7 @@ from __future__ import annotations
 import http.client
 import http.server
 import json
+import os
 import socket
 import ssl
 import subprocess
@@ -25,7 +26,7 @@ SHARE = "/Org2MSP/guests/Org3MSP"
 
 
 class Served:
-    def __init__(self, network, folder):
+    def __init__(self, network, folder, library=None):
         self.network, self.log, (self.port,) = network, folder / "store.log", free_ports(1)
         self.url = f"https://localhost:{self.port}"
         self.blobs = Path(self.settings("org2").store)
@@ -36,7 +37,8 @@ class Served:
         options += ["--tls-cert", tls / "server.crt", "--tls-key", tls / "server.key"]
         command = [sys.executable, "-m", "fabric_fl.cli", "store", "serve", "--profile", network.organization("org2")]
         with self.log.open("w") as log:
-            self.process = subprocess.Popen([*command, *options], stderr=log)
+            environment = os.environ | ({"PYTHONPATH": str(library)} if library else {})
+            self.process = subprocess.Popen([*command, *options], stderr=log, cwd=library, env=environment)
 
     def is_listening(self):
         assert self.process.poll() is None, self.log.read_text()
@@ -70,9 +72,9 @@ def ask_store(port, folder, method, path, body=None, **headers):
 
 
 @contextmanager
-def serving(network, folder):
-    """Yield the server once it listens. Its log goes to `folder`."""
-    started = Served(network, folder)
+def serving(network, folder, library=None):
+    """Yield the server once it listens. Its log goes to `folder`, and the packages in `library` replace ours."""
+    started = Served(network, folder, library)
     try:
         wait_for(started.is_listening, 60)
         yield started

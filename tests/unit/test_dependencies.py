@@ -60,7 +60,7 @@ def imported(file):
                 continue
         for module in modules:
             package = re.match(r"(google\.)?\w+", module)[0]
-            if package not in OURS | sys.stdlib_module_names:
+            if package not in OURS | sys.stdlib_module_names | {"compression"}:  # new in Python 3.14
                 yield DISTRIBUTIONS.get(package, package.replace("_", "-")), node in tree.body
 
 

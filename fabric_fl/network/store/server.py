@@ -6,6 +6,9 @@
 servers, and its operator is the member that runs this store. A note, ``alive-…``, is a small file that a job overwrites
 as its heartbeat.
 
+A reader that sends ``FL-Packing: 1`` may get the blob packed (`blobs.packing`). If a 202 has that header, the next part
+may be packed, with ``Content-Range: packed FIRST-LAST/SIZE``. Positions always count the blob's own bytes.
+
 With `upload_quota_gb`, the operator's own trainers upload as its guest, and can also ``DELETE`` at that path.
 """
 
@@ -25,9 +28,11 @@ from aiohttp import web
 from aiohttp.abc import AbstractAccessLogger
 from aiohttp.typedefs import Handler, Middleware
 
+from fabric_fl.blobs import BlobCorruptError, packing
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.errors import NetworkError, PortTakenError
 from fabric_fl.network.store.guest_uploads import GuestFolder, OwnFolder, QuotaExceededError, WrongContentError
+from fabric_fl.network.store.packed_downloads import send_packed
 from fabric_fl.network.store.readers import Readers
 from fl_chaincode.caller import Caller
 from hlf.identity import Identity, InvalidIdentity
@@ -37,7 +42,7 @@ from hlf.profile import ConnectionProfile, ParticipantFile, ProfileError
 _PATH = re.compile(
     r"(/.*/guests/(?P<guest>[A-Za-z0-9][\w.-]*)|.*)/((?P<digest>[0-9a-f]{64})|(?P<note>alive-[0-9a-f]{32}))"
 )
-_RANGE = re.compile(r"bytes (\*|(?P<start>[0-9]{1,18})-[0-9]{1,18})/(?P<size>[0-9]{1,18})")
+_RANGE = re.compile(r"(?P<unit>bytes|packed) (\*|(?P<start>[0-9]{1,18})-[0-9]{1,18})/(?P<size>[0-9]{1,18})")
 _MAX_PART_BYTES = 8 * 1024 * 1024
 _MAX_NOTE_BYTES = 1024
 _PART_S = 300.0
@@ -127,7 +132,8 @@ class _Store:
         path = _parse_path(request)
         is_guests_note = path["note"] and path["guest"] not in (None, self._settings.msp_id)
         folder = GuestFolder(self._blobs, path["guest"]).path if is_guests_note else self._blobs
-        return web.FileResponse(folder / (path["digest"] or path["note"]))
+        packed = await send_packed(request, folder / path["digest"]) if path["digest"] else None
+        return web.FileResponse(folder / (path["digest"] or path["note"])) if packed is None else packed
 
     async def write(self, request: web.Request) -> web.StreamResponse:
         path = _parse_path(request)
@@ -144,7 +150,9 @@ class _Store:
                 if error.errno in (errno.ENOSPC, errno.EDQUOT):
                     raise web.HTTPInsufficientStorage(text="the operator's disk is full") from error
                 raise
-        return web.Response() if offset is None else web.Response(status=202, headers={"Upload-Offset": str(offset)})
+        if offset is None:
+            return web.Response()
+        return web.Response(status=202, headers={"Upload-Offset": str(offset), **packing.offer()})
 
     async def delete(self, request: web.Request) -> web.StreamResponse:
         path = _parse_path(request)
@@ -179,7 +187,19 @@ class _Store:
         part = _RANGE.fullmatch(request.headers.get("Content-Range", ""))
         if part is None or path["note"]:
             raise WrongContentError("a blob needs a Content-Range, and a note must be small")
-        return folder.receive(path["digest"], int(part["size"]), int(part["start"] or 0), data, quota)
+        size, start = int(part["size"]), int(part["start"] or 0)
+        if part["unit"] == "packed":
+            data = _unpacked(data, min(_MAX_PART_BYTES, max(0, size - start)))
+        return folder.receive(path["digest"], size, start, data, quota)
+
+
+def _unpacked(part: bytes, limit: int) -> bytes:
+    if not packing.IS_AVAILABLE:
+        raise WrongContentError("this store takes no packed parts")
+    try:
+        return b"".join(packing.unpack([part], limit))
+    except BlobCorruptError as error:
+        raise WrongContentError(error.message) from error
 
 
 def _parse_path(request: web.Request) -> re.Match[str]:
@@ -201,7 +221,8 @@ class _AccessLog(AbstractAccessLogger):
         subject = ",".join(f"{name}={value}" for part in connection.get("subject", ()) for name, value in part)
         # `repr` keeps a caller's text from forging a line.
         who = " or ".join(f"{reader.msp_id} {reader.common_name!r}" for reader in readers) or f"refused {subject!r}"
-        sent = response.headers.get("Content-Range") or f"{response.content_length or 0} bytes"
+        size = response.headers.get(packing.SIZE_HEADER) or response.content_length or 0
+        sent = response.headers.get("Content-Range") or f"{size} bytes"
         self.logger.info(
             "%s from %s: %s %r %s %s", who, request.remote, request.method, request.path, response.status, sent
         )

@@ -18,6 +18,14 @@ def update_bytes(model_size: int, bits: int | None) -> int:
     return model_size // 2 if bits == 16 else model_size
 
 
+def packed_update_bytes(model_size: int, bits: int | None, *, is_masked: bool) -> int:
+    """Return about how many bytes of an update travel from fabric-fl's own store, which packs plain ones to half.
+
+    Masked updates do not shrink, and those with 8 bits only a little.
+    """
+    return update_bytes(model_size, bits) // (2 if bits is None and not is_masked else 1)
+
+
 def round_bytes(model_size: int, bits: int | None, updates: int, step: str) -> int:
     """Return about how many bytes a round leaves in a validator's store: updates, model and the server step's state."""
     from fabric_fl.aggregation.server_optimizers import STEPS

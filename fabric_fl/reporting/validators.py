@@ -35,7 +35,7 @@ def traffic_warning(task: Task, *, in_form: bool = False) -> str:
         return ""
     remedy = f"{DRAWN} validators are usually enough" if in_form else f"a task file without `validators` has {DRAWN}"
     return (
-        f"each of {count} validators reads the updates of {task.k} trainers, which moves about "
+        f"each of {count} validators reads the updates of {task.k} trainers, which moves up to "
         f"{format_bytes(count * task.k * update_bytes(task.model.size, task.bits))} in each round; {remedy}"
     )
 

@@ -178,14 +178,16 @@ def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
         "The model of tune has 320 MB as float32. In addition to its model, its training and two copies of its largest "
         "array, a trainer needs up to 1.16 GB of memory, or 1.48 GB if it also scores. In each round, up to 640 MB are "
         "fetched from a trainer's store, and a validator downloads up to 640 MB and stores 1.92 GB, which makes 9.6 GB "
-        "within the horizon (`horizon_rounds` is 5).",
+        "within the horizon (`horizon_rounds` is 5). fabric-fl's own store packs the updates, so that a validator "
+        "usually downloads only about 320 MB.",
         "With `bits` set to 8, a round would wait for 162 MB on one line "
-        "instead of 640 MB, if lines are equally fast in both directions.",
+        "instead of about 320 MB, if lines are equally fast in both directions.",
     )
     narrow = large_model_notice(replace(large, bits=8, validators=("Org9MSP",)))
     assert (
         "81.2 MB are fetched from a trainer's store, and a validator downloads up to 244 MB and stores 1.2 GB" in narrow
     )
+    assert "packs" not in narrow + large_model_notice(replace(large, masking=MaskingSpec(1)))
     assert "`bits`" not in quickest_settings(replace(large, bits=8))
     assert "or more if it also scores" in large_model_notice(replace(large, masking=MaskingSpec(1)))
     assert "scores" not in large_model_notice(replace(large, scoring=replace(large.scoring, rule="none")))
@@ -197,20 +199,21 @@ def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
         (
             10,
             {},
-            "8 and all ten trainers as `validators`, a round would wait for 731 MB on one line instead of 3.2 GB",
+            "8 and all ten trainers as `validators`, a round would wait for 731 MB on one line "
+            "instead of about 1.76 GB",
         ),
         (
             10,
             {"bits": 8},
-            "With all ten trainers as `validators`, a round would wait for 731 MB on one line instead of 1.05 GB",
+            "With all ten trainers as `validators`, a round would wait for 731 MB on one line instead of about 1.05 GB",
         ),
-        (10, {"bits": 8, "k": 2}, "would wait for 731 MB on one line instead of 889 MB"),
-        (20, {}, "With `bits` set to 8, a round would wait for 1.86 GB on one line instead of 6.4 GB"),
+        (10, {"bits": 8, "k": 2}, "would wait for 731 MB on one line instead of about 889 MB"),
+        (20, {}, "With `bits` set to 8, a round would wait for 1.86 GB on one line instead of about 3.36 GB"),
         (20, {"bits": 8}, "fewer trainers in each round (`k`)"),
     ],
 )
 def test_the_creator_of_a_large_model_learns_the_quickest_settings_for_its_members(network, count, changes, advice):
-    """An update with 8 bits has 81.25 MB. Seven members validate, so the others also download the model of 320 MB."""
+    """An update travels in 81.25 MB with 8 bits, and else in 160 MB. Non-validators also get the model of 320 MB."""
     task, members = network["North"].create_task("tune", MODEL), tuple(f"Org{number}MSP" for number in range(count))
     fields = {
         "model": replace(task.model, size=320 * 10**6),
@@ -234,7 +237,7 @@ def test_the_advice_removes_no_validator_and_counts_the_servers_state(network):
 
     for validators in (("Org9MSP",), members[:7]):
         assert "`validators`" not in quickest_settings(replace(task, validators=validators))
-    assert "16, a round would wait for 5.28 GB on one line instead of 6.4 GB" in masked(20)
+    assert "16, a round would wait for 5.28 GB on one line instead of about 6.4 GB" in masked(20)
     assert "16 and all eight trainers as `validators`, a round would wait for 1.12 GB" in masked(8)
     assert masked(8).endswith("and no trainer is a guest.")
 

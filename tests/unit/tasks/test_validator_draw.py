@@ -69,6 +69,6 @@ def test_trust_sentence_says_how_many_validators_could_commit_a_wrong_model(task
 def test_traffic_warning_states_the_data_volume_of_many_validators(task):
     assert traffic_warning(dataclasses.replace(task, validators=tuple(MEMBERS[:10]))) == ""
     assert traffic_warning(dataclasses.replace(task, validators=tuple(MEMBERS))) == (
-        "each of 64 validators reads the updates of 64 trainers, which moves about 41 GB in each round; "
+        "each of 64 validators reads the updates of 64 trainers, which moves up to 41 GB in each round; "
         "a task file without `validators` has 7"
     )

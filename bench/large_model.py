@@ -1,8 +1,8 @@
 """Rounds of a large model over slow lines, beside Flower, and the bytes that each organisation moves.
 
-`python -m bench "large model" "ten on slow lines" traffic` records them. `python -m bench.large_model --weights N`
+`python -m bench "large model" "slow lines" traffic` records them. `python -m bench.large_model --weights N`
 tries the first with a smaller model on lines that are slower in proportion, or with `--mbit` at another speed, and
-records nothing. With `--ten`, it tries the second.
+records nothing. With `--consortia`, it tries the second.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import mean, median
-from typing import Any
+from typing import Any, get_args
 
-from bench.line_task import LOOPBACK_ONLY, TASK, running
+from bench.line_task import LOOPBACK_ONLY, TASK, Stores, running
 from bench.lines import Line, busy_seconds, relay
 from bench.masking import FLOWER
 from bench.results import ROOT, Result
@@ -30,23 +30,34 @@ WEIGHTS = 82_000_000
 """As many as distilgpt2 has."""
 MBIT = 20.0
 ROUNDS = 3
-_TARGETS = {32: 1.2, 8: 0.6}
-TEN_WEIGHTS = 2_500_000
-"""With these, the rounds of ten organisations take about ten minutes in all."""
-TEN_TIMES = 3
-_TEN = [f"Org {number}" for number in range(1, 11)]
-_QUICKEST = "`bits=8`, and all ten validate"
-_TEN_SETTINGS = {"the defaults, with 32 bits and seven validators": {}, _QUICKEST: {"bits": 8, "validators": _TEN}}
-_TEN_TARGETS = {(_QUICKEST, "transfers"): 1.7}
+_TARGETS = {32: 0.65, 8: 0.6}
+SMALL_WEIGHTS = 2_500_000
+"""With these, the rounds of three, five and ten organisations take about half an hour in all."""
+TIMES = 3
+_FLOWER, _DEFAULTS = "Flower", "fabric-fl"
+_FLOWER_ON_A_LINE = "Flower, whose server has a member's line"
+_QUICKEST = "fabric-fl with `bits=8`, and all ten validate"
+_USUAL: dict[str, dict[str, Any]] = {_FLOWER: {}, _DEFAULTS: {}, "fabric-fl, trained with Adam": {"optimiser": "adam"}}
+_ROWS = {
+    3: _USUAL,
+    5: _USUAL,
+    10: {**_USUAL, _QUICKEST: {"bits": 8, "validators": [f"Org {n}" for n in range(1, 11)]}, _FLOWER_ON_A_LINE: {}},
+}
+"""The settings of each row, by the number of organisations."""
+_ROW_TARGETS = {
+    (3, _DEFAULTS, "round"): 0.65,
+    (5, _DEFAULTS, "round"): 1.2,
+    (10, _DEFAULTS, "round"): 2.8,
+    (10, _QUICKEST, "transfers"): 1.7,
+}
 _MEMORY_IN_MODELS = 70
 """The free memory, in units of the model's size, with which all three runs can go on at the same time."""
-_TRAFFIC_WEIGHTS = 1_000_000
 _TRAFFIC_ROUNDS = 2
 _WAITING_WEIGHTS = 25_000_000
 
 
 def measure(weights: int = WEIGHTS, mbit: float = MBIT) -> list[Result]:
-    """Measure a round of three organisations with web servers, with 32 and 8 bits, and divide it by Flower's."""
+    """Measure a round of three organisations with their own stores, with 32 and 8 bits, and divide it by Flower's."""
     rate = mbit * 1e6 / 8
     with ThreadPoolExecutor(3 if _free_memory() > _MEMORY_IN_MODELS * 4 * weights else 2) as pool:
         flower = pool.submit(_flower_round, weights, rate)
@@ -61,47 +72,48 @@ def measure(weights: int = WEIGHTS, mbit: float = MBIT) -> list[Result]:
     return measured
 
 
-def ten_members(weights: int = TEN_WEIGHTS, mbit: float = MBIT, times: int = TEN_TIMES) -> list[Result]:
-    """Measure a round of ten organisations with web servers, with the default and the quickest settings, and Flower's.
+def consortia(weights: int = SMALL_WEIGHTS, mbit: float = MBIT, times: int = TIMES) -> list[Result]:
+    """Measure a round of three, five and ten organisations with their own stores, and divide it by Flower's.
 
     The runs take turns, and each times its second round, because the first includes the start of the jobs.
     """
-    rate, runs = mbit * 1e6 / 8, {row: [] for row in ("Flower", *_TEN_SETTINGS)}
+    rate, runs = mbit * 1e6 / 8, {(count, row): [] for count, rows in _ROWS.items() for row in rows}
     for turn in range(times):
-        for row, timed in runs.items():
-            lines = [Line(rate, rate) for _ in _TEN]
-            if row == "Flower":
-                ends, version = _flower_ends(lines, weights, 2)
+        for (count, row), timed in runs.items():
+            lines = [Line(rate, rate) for _ in range(count)]
+            if row in (_FLOWER, _FLOWER_ON_A_LINE):
+                server = Line(rate, rate) if row == _FLOWER_ON_A_LINE else Line()
+                ends, version = _flower_ends(lines, weights, 2, server)
             else:
-                ends = _ends(lines, weights, 2, **_TEN_SETTINGS[row])
+                ends = _ends(lines, weights, 2, **_ROWS[count][row])
             timed.append(_seconds_between(lines, *ends))
             figures = ", ".join(f"{figure} {seconds:.1f} s" for figure, seconds in timed[-1].items())
-            print(f"{row}, {turn + 1} of {times}: {figures}", file=sys.stderr, flush=True)
+            load = os.getloadavg()[0]
+            print(f"{count}, {row}, {turn + 1} of {times}: {figures}, load {load:.1f}", file=sys.stderr, flush=True)
     note = (
         f"The model's size is {4 * weights / 1e6:g} MB, and each line carries {mbit:g} Mbit/s in each direction. "
         f"The times are medians of {times} runs, and Flower is flwr {version}."
     )
     measured = []
-    for row, timed in runs.items():
+    for (count, row), timed in runs.items():
         for figure in timed[0]:
-            ours, theirs = (median(run[figure] for run in each) for each in (timed, runs["Flower"]))
-            name = f"ten on slow lines: {row}: {figure}"
+            ours, theirs = (median(run[figure] for run in each) for each in (timed, runs[count, _FLOWER]))
+            name = f"slow lines: {count}: {row}: {figure}"
             measured.append(Result(name, ours, unit="s", note="" if measured else note))
-            if row != "Flower" and figure != "busiest line":
-                measured.append(Result(f"{name} / Flower's", ours / theirs, _TEN_TARGETS.get((row, figure))))
+            if row != _FLOWER:
+                measured.append(Result(f"{name} / Flower's", ours / theirs, _ROW_TARGETS.get((count, row, figure))))
     return measured
 
 
 def _seconds_between(lines: Sequence[Line], start: float, end: float) -> dict[str, float]:
-    """Return the seconds of a round, those in which any line carried bytes, and those of its busiest direction."""
+    """Return the seconds of a round, and those in which any line carried bytes."""
     directions = [direction for line in lines for direction in (line.up, line.down)]
-    busiest = max(busy_seconds([direction], start, end) for direction in directions)
-    return {"round": end - start, "transfers": busy_seconds(directions, start, end), "busiest line": busiest}
+    return {"round": end - start, "transfers": busy_seconds(directions, start, end)}
 
 
 def traffic() -> list[Result]:
     """Measure the bytes that organisations move in a round, and how long a round with buckets waits for uploads."""
-    moved = [_traffic(count, has_buckets=has_buckets) for has_buckets in (False, True) for count in (3, 10)]
+    moved = [_traffic(count, stores) for stores in get_args(Stores) for count in (3, 10)]
     return [*(result for results in moved for result in results), _upload_wait()]
 
 
@@ -116,8 +128,8 @@ def _round(weights: int, rate: float, bits: int) -> tuple[float, float]:
 
 
 def _ends(lines: Sequence[Line], weights: int, rounds: int, **fields: Any) -> list[float]:
-    """Run a task with a web server behind each line, and return the time at which each model was committed."""
-    with running(lines, weights, has_buckets=False, rounds=rounds, horizon_rounds=2, **fields) as task:
+    """Run a task with a store behind each line, and return the time at which each model was committed."""
+    with running(lines, weights, rounds=rounds, horizon_rounds=2, **fields) as task:
         ends = [task.wait_for_model(number) for number in range(1, rounds + 1)]
         task.wait_for_jobs()
     return ends
@@ -125,16 +137,13 @@ def _ends(lines: Sequence[Line], weights: int, rounds: int, **fields: Any) -> li
 
 def _flower_round(weights: int, rate: float) -> tuple[float, str]:
     """Return the mean seconds of Flower's rounds after the first, and its version."""
-    ends, version = _flower_ends([Line(rate, rate) for _ in range(3)], weights, ROUNDS)
+    ends, version = _flower_ends([Line(rate, rate) for _ in range(3)], weights, ROUNDS, Line())
     print(f"a round of Flower took {_after_first(ends):.0f} s", file=sys.stderr)
     return _after_first(ends), version
 
 
-def _flower_ends(lines: Sequence[Line], weights: int, rounds: int) -> tuple[list[float], str]:
-    """Run Flower with a client behind each line, and return the time at which each round ended, and its version.
-
-    Its server's line has no limit.
-    """
+def _flower_ends(lines: Sequence[Line], weights: int, rounds: int, server_line: Line) -> tuple[list[float], str]:
+    """Run Flower with a client behind each line, and return the time at which each round ended, and its version."""
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     with ExitStack() as stack:
@@ -149,7 +158,7 @@ def _flower_ends(lines: Sequence[Line], weights: int, rounds: int) -> tuple[list
         server = start("server", port, weights, len(lines), rounds)
         retry_on(OSError, lambda: socket.create_connection(("127.0.0.1", port)).close(), 0.5, 300)
         for seed, line in enumerate(lines):
-            start("client", stack.enter_context(relay(port, line)), seed)
+            start("client", stack.enter_context(relay(port, line, server_line)), seed)
         printed = server.communicate()[0]
         if server.returncode:
             raise RuntimeError(f"Flower's server ended with status {server.returncode}; -9 may mean too little memory")
@@ -157,10 +166,10 @@ def _flower_ends(lines: Sequence[Line], weights: int, rounds: int) -> tuple[list
     return answer["ends"], answer["version"]
 
 
-def _traffic(count: int, *, has_buckets: bool) -> list[Result]:
+def _traffic(count: int, stores: Stores) -> list[Result]:
     """Return the bytes up and down of a mean round, in models' sizes, for the busiest member of each role."""
     lines = [Line() for _ in range(count)]
-    with running(lines, _TRAFFIC_WEIGHTS, has_buckets=has_buckets, rounds=_TRAFFIC_ROUNDS) as task:
+    with running(lines, SMALL_WEIGHTS, stores, rounds=_TRAFFIC_ROUNDS) as task:
         task.wait_for_jobs()
         record = task.ledger.task(TASK)
     roles: dict[str, list[Line]] = {}
@@ -170,9 +179,9 @@ def _traffic(count: int, *, has_buckets: bool) -> list[Result]:
     for role, members in roles.items():
         up = [line.up.carried / size / _TRAFFIC_ROUNDS for line in members]
         # An organisation downloads the initial model from its own bucket, which belongs to no round.
-        down = [(line.down.carried / size - has_buckets) / _TRAFFIC_ROUNDS for line in members]
+        down = [(line.down.carried / size - (stores == "buckets")) / _TRAFFIC_ROUNDS for line in members]
         for direction, moved in (("up", up), ("down", down)):
-            name = f"traffic / model: {count} {'buckets' if has_buckets else 'web servers'}, {role}, {direction}"
+            name = f"traffic / model: {count} {stores}, {role}, {direction}"
             measured.append(Result(name, max(moved), note=f"least {min(moved):.1f}, mean {mean(moved):.1f}"))
     return measured
 
@@ -180,7 +189,7 @@ def _traffic(count: int, *, has_buckets: bool) -> list[Result]:
 def _upload_wait() -> Result:
     """Return the time of a round with three buckets, if only uploads are slow, divided by one model's upload."""
     rate = MBIT * 1e6 / 8
-    with running([Line(up=rate) for _ in range(3)], _WAITING_WEIGHTS, has_buckets=True, rounds=ROUNDS) as task:
+    with running([Line(up=rate) for _ in range(3)], _WAITING_WEIGHTS, "buckets", rounds=ROUNDS) as task:
         seconds = _after_first([task.wait_for_model(number) for number in range(1, ROUNDS + 1)])
     upload_s = 4 * _WAITING_WEIGHTS / rate
     note = f"{seconds:.0f} s / {upload_s:.0f} s; {4 * _WAITING_WEIGHTS / 1e6:.0f} MB, {MBIT:g} Mbit/s up, no limit down"
@@ -200,16 +209,16 @@ def _free_memory() -> int:
 def main() -> None:
     """Try the comparison with Flower at another size, and print the results."""
     parser = argparse.ArgumentParser(prog="python -m bench.large_model", description=__doc__)
-    parser.add_argument("--ten", action="store_true", help="run ten organisations, once with each setting")
+    parser.add_argument("--consortia", action="store_true", help="run three, five and ten organisations, once each")
     parser.add_argument("--weights", type=int, help="the model's number of weights")
     parser.add_argument("--mbit", type=float, help="the speed of each line, in Mbit/s each way")
     given = parser.parse_args()
     if FLOWER not in os.environ:
         parser.error(f"set {FLOWER} to the Python of an environment with flwr")
-    full_size = TEN_WEIGHTS if given.ten else WEIGHTS
+    full_size = SMALL_WEIGHTS if given.consortia else WEIGHTS
     weights = given.weights or full_size
     mbit = given.mbit or MBIT * weights / full_size
-    for result in ten_members(weights, mbit, times=1) if given.ten else measure(weights, mbit):
+    for result in consortia(weights, mbit, times=1) if given.consortia else measure(weights, mbit):
         print(f"{result.name}: {result.value:.2f} {result.unit}".rstrip(), *filter(None, [result.note]), sep="; ")
 
 

@@ -1,4 +1,4 @@
-"""The synthetic model that fabric-fl and Flower both train over slow lines. It imports only numpy."""
+"""A synthetic model, for measurements that do not depend on its values. It imports only numpy."""
 
 from __future__ import annotations
 

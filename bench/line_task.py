@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import os
+import socket
 import subprocess
 import sys
 import tempfile
@@ -14,16 +15,21 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import fabric_fl as fl
-from bench import line_model
+from bench import real_updates
 from bench.lines import Line, relay
 from bench.store_server import StoreServer, serving
 from fabric_fl.ledger import FLLedger
+from hlf.osutil.polling import retry_on
+from hlf.osutil.ports import free_ports
 
 TASK = "large"
 LOOPBACK_ONLY = {"no_proxy": "127.0.0.1", "NO_PROXY": "127.0.0.1", "AWS_EC2_METADATA_DISABLED": "true"}
+
+Stores = Literal["own stores", "web servers", "buckets"]
+"""fabric-fl's own stores with TLS, web servers that do not pack, or S3 buckets."""
 
 
 class LineTask:
@@ -32,7 +38,7 @@ class LineTask:
     Attributes:
         folder: The network's folder, in which `org1/blobs` and so on are the stores.
         ledger: The first organisation's ledger client.
-        server: The server of all stores.
+        server: The server of all stores, if they are web servers or buckets.
         jobs: The process of each organisation, by its number from 1.
     """
 
@@ -59,7 +65,7 @@ class LineTask:
                 return time.monotonic()
             if any(statuses) or None not in statuses:
                 raise RuntimeError(f"the jobs ended with {statuses}")
-            time.sleep(0.2)
+            time.sleep(0.05)
 
     def wait_for_model(self, number: int) -> float:
         """Wait until a model is committed, and return `time.monotonic`."""
@@ -71,15 +77,18 @@ class LineTask:
 
 
 @contextmanager
-def running(lines: Sequence[Line], weights: int, *, has_buckets: bool, **fields: Any) -> Iterator[LineTask]:
+def running(
+    lines: Sequence[Line], weights: int, stores: Stores = "own stores", optimiser: str = "sgd", **fields: Any
+) -> Iterator[LineTask]:
     """Create a task without scores for one organisation on each line, and start their jobs.
 
     All rounds move the same bytes: every model needs all updates, and every store has the initial model beforehand.
 
     Args:
-        lines: The organisations' lines. A web server is behind its owner's line, and a bucket is outside.
+        lines: The organisations' lines. A bucket is outside, and any other store is behind its owner's line.
         weights: The model's number of weights.
-        has_buckets: Whether the stores are S3 buckets, or else folders behind web servers.
+        stores: The kind of all stores.
+        optimiser: The optimiser of the training that the jobs replay: `sgd` or `adam`.
         fields: Further fields of the task.
     """
     numbers = range(1, len(lines) + 1)
@@ -88,23 +97,29 @@ def running(lines: Sequence[Line], weights: int, *, has_buckets: bool, **fields:
         network = stack.enter_context(fl.local_network([f"Org {number}" for number in numbers], directory=folder))
         creator = network["Org 1"]
         fields = {"k": len(lines), "min_updates": len(lines), "scoring": {"rule": "none"}, **fields}
-        creator.create_task(TASK, fl.weights_of(line_model.initial(weights)), **fields)
+        for number in numbers:
+            real_updates.record(folder / f"org{number}", number, optimiser)
+        creator.create_task(TASK, fl.weights_of(real_updates.initial(folder / "org1", weights)), **fields)
         digest, server = creator.ledger.task(TASK).model.initial, stack.enter_context(serving(folder))
 
-        def url(client: Line, owner: Line | None = None) -> str:
-            return f"http://127.0.0.1:{stack.enter_context(relay(server.server_port, client, owner))}"
+        ports = stack.enter_context(_own_stores(folder, len(lines))) if stores == "own stores" else {}
+
+        def url(client: Line, owner: int) -> str:
+            port = stack.enter_context(relay(ports.get(owner, server.server_port), client, lines[owner - 1]))
+            return f"https://127.0.0.1:{port}" if ports else f"http://127.0.0.1:{port}/org{owner}/blobs"
 
         for number, line in enumerate(lines, 1):
             others = {f"Org{other}MSP": other for other in numbers if other != number}
-            if has_buckets:
-                options = {"endpoint_url": url(line), "key": "key", "secret": "secret"}
+            if stores == "buckets":
+                port = stack.enter_context(relay(server.server_port, line))
+                options = {"endpoint_url": f"http://127.0.0.1:{port}", "key": "key", "secret": "secret"}
                 settings = {
                     "store": f"s3://org{number}/blobs",
                     "stores": {msp_id: f"s3://org{other}/blobs" for msp_id, other in others.items()},
                     "store_options": {f"Org{other}MSP": options for other in numbers},
                 }
             else:
-                settings = {"stores": {key: f"{url(line, lines[n - 1])}/org{n}/blobs" for key, n in others.items()}}
+                settings = {"stores": {msp_id: url(line, other) for msp_id, other in others.items()}}
             file = folder / f"org{number}" / "participant.json"
             file.write_text(json.dumps(json.loads(file.read_text()) | settings))
             if number > 1:
@@ -117,11 +132,34 @@ def running(lines: Sequence[Line], weights: int, *, has_buckets: bool, **fields:
         yield task
 
 
+@contextmanager
+def _own_stores(folder: Path, count: int) -> Iterator[dict[int, int]]:
+    """Run `fabric-fl store serve` for each organisation, and yield their ports by its number, once all listen."""
+    ports = dict(enumerate(free_ports(count), 1))
+    with ExitStack() as stack:
+        for number, port in ports.items():
+            profile, tls = folder / f"org{number}", next(folder.rglob(f"organizations/org{number}/tls"))
+            command = [sys.executable, "-m", "fabric_fl.cli", "store", "serve", "--profile", profile]
+            command += [
+                "--listen",
+                f"127.0.0.1:{port}",
+                "--tls-cert",
+                tls / "server.crt",
+                "--tls-key",
+                tls / "server.key",
+            ]
+            log = stack.enter_context((profile / "store.log").open("w"))
+            stack.callback(stack.enter_context(subprocess.Popen(command, stderr=log)).kill)
+        for port in ports.values():
+            retry_on(OSError, lambda port=port: socket.create_connection(("127.0.0.1", port)).close(), 0.1, 300)
+        yield ports
+
+
 def main(folder: str, weights: str) -> None:
     """Take part in the task, and print its notices to stderr."""
     with fl.connect(folder, on_wait=lambda notice: print(f"{Path(folder).name}: {notice}", file=sys.stderr)) as me:
-        model = line_model.initial(int(weights))
-        me.train(TASK, list(range(100)), model=model, fit=lambda model, job: line_model.train(model, job.seed))
+        model = real_updates.initial(Path(folder), int(weights))
+        me.train(TASK, list(range(100)), model=model, fit=lambda model, _: real_updates.replay(Path(folder), model))
 
 
 if __name__ == "__main__":

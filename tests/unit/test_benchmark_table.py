@@ -90,25 +90,33 @@ def test_transfers_are_the_time_in_which_any_line_carries_bytes(monkeypatch):
     assert lines.busy_seconds([second], 4, 6) == 0
 
 
-def test_the_table_of_ten_organisations_divides_their_medians_by_flowers(tmp_path, monkeypatch):
+def test_the_table_of_consortia_divides_their_medians_by_flowers(tmp_path, monkeypatch):
     def ends(own_lines, transfers, whole):
         own_lines[0].up.busy.append((0, transfers))
         return [0, whole]
 
-    flower = iter([(8, 10), (7, 30), (9, 9)])
-    monkeypatch.setattr(large_model, "_flower_ends", lambda own, *_: (ends(own, *next(flower)), "1.0"))
+    def flower_ends(own_lines, _weights, _rounds, server):
+        return ends(own_lines, *((80, 90) if server.up.rate else next(flower[len(own_lines)]))), "1.0"
+
+    flower = {3: iter([(4, 5)] * 3), 5: iter([(64, 65)] * 3), 10: iter([(8, 10), (7, 30), (9, 9)])}
+    monkeypatch.setattr(large_model, "_flower_ends", flower_ends)
     monkeypatch.setattr(large_model, "_ends", lambda own, *_, bits=32, **__: ends(own, 2 * bits, 2 * bits + 1))
     monkeypatch.setattr(results, "FILE", tmp_path / "results.json")
-    measured = large_model.ten_members()
+    measured = large_model.consortia()
     part = {"version": "1.0.0", "cores": 2, "load": 1, "results": [result.to_json() for result in measured]}
-    results.FILE.write_text(json.dumps({"ten on slow lines": part}))
+    results.FILE.write_text(json.dumps({"slow lines": part}))
 
-    assert results.large_model_tables()["ten"].splitlines()[2:5] == [
-        "| Flower | 8.0 s |  | 10.0 s |  |",
-        "| the defaults, with 32 bits and seven validators | 64.0 s | 8.00 | 65.0 s | 6.50 |",
-        "| `bits=8`, and all ten validate | 16.0 s | 2.00 | 17.0 s | 1.70 |",
+    rows = results.large_model_tables()["consortia"].splitlines()
+    assert rows[3] == "| fabric-fl | 3 | 64.0 s | 16.00 | 65.0 s | 13.00 |"
+    assert rows[8:13] == [
+        "| Flower | 10 | 8.0 s |  | 10.0 s |  |",
+        "| fabric-fl | 10 | 64.0 s | 8.00 | 65.0 s | 6.50 |",
+        "| fabric-fl, trained with Adam | 10 | 64.0 s | 8.00 | 65.0 s | 6.50 |",
+        "| fabric-fl with `bits=8`, and all ten validate | 10 | 16.0 s | 2.00 | 17.0 s | 1.70 |",
+        "| Flower, whose server has a member's line | 10 | 80.0 s | 10.00 | 90.0 s | 9.00 |",
     ]
-    assert [(result.value, result.holds) for result in measured if result.target] == [(2, False)]
+    targets = [(result.value, result.holds) for result in measured if result.target]
+    assert targets == [(13, False), (1, True), (6.5, False), (2, False)]
 
 
 def test_no_row_of_figures_is_both_in_the_manual_and_on_a_page_of_the_benchmarks():

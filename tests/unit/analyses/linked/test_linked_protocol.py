@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 from crossed import NAMES, OPENED, Meeting, brought, totals
 
-from fabric_fl.analyses.linked import regressions
+from fabric_fl.analyses.linked import mpc, regressions
 from fabric_fl.analyses.linked.errors import CrossingError
 from fabric_fl.analyses.linked.party import Plan
 
@@ -197,3 +197,11 @@ def test_more_records_than_were_agreed_are_refused_before_anything_is_compared()
         few.run()
     assert caught.value.code == "FL-CROSS-MANY"
     assert max(few.messages) == 2
+
+
+@pytest.mark.parametrize("shape", [(0,), (1,), (8192,), (3, 10_001)])
+def test_a_stream_of_any_length_is_one_keystream(shape):
+    numbers = mpc.stream(bytes(32), "label", shape)
+
+    assert numbers.shape == shape
+    assert numbers.ravel().tolist() == independent_crossing.S(bytes(32), "label", numbers.size)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import marshal
 import multiprocessing
 import os
 import pickle
@@ -19,6 +20,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import lru_cache
+from io import BytesIO
 from itertools import count
 from logging.handlers import QueueHandler
 from multiprocessing.connection import Connection
@@ -26,7 +28,7 @@ from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
 from pkgutil import resolve_name
 from queue import SimpleQueue
-from types import FunctionType, ModuleType
+from types import CodeType, FunctionType, ModuleType
 from typing import Any, NamedTuple, TextIO
 
 import cloudpickle
@@ -87,17 +89,33 @@ def _aligned_buffer(size: int) -> memoryview:
     return memory[-memory.ctypes.data % ALIGNMENT :][:size].data
 
 
+class SourcePickler(cloudpickle.Pickler):  # type: ignore[misc]
+    """Pickles a script's functions with their file's name, which tracebacks, AutoGraph and TorchScript need."""
+
+    def reducer_override(self, item: Any) -> Any:
+        if isinstance(item, CodeType):  # cloudpickle drops that name. Both processes have the same Python.
+            with suppress(ValueError):  # A debugger may have added constants that only cloudpickle can send.
+                return marshal.loads, (marshal.dumps(item),)
+        return super().reducer_override(item)
+
+
+def _dumps(item: object) -> bytes:
+    file = BytesIO()
+    SourcePickler(file).dump(item)
+    return file.getvalue()
+
+
 def outcome_of(function: Callable[[], Any]) -> bytes:
     """Call a function, and pickle its result, or its error with the causes and tracebacks."""
     try:
-        outcome: bytes = cloudpickle.dumps((function(), None))
+        outcome = _dumps((function(), None))
     except BaseException as error:  # noqa: BLE001 - `value_of` raises it.
         pickling_support.install(error)
         try:
-            outcome = cloudpickle.dumps((None, error))
+            outcome = _dumps((None, error))
             pickle.loads(outcome)  # noqa: S301 - These are the bytes from above.
         except Exception:  # noqa: BLE001 - The error holds something that cannot be sent.
-            outcome = cloudpickle.dumps((None, RuntimeError("".join(traceback.format_exception(error)))))
+            outcome = _dumps((None, RuntimeError("".join(traceback.format_exception(error)))))
     return outcome
 
 
@@ -225,7 +243,7 @@ def _stand_in_for_script() -> None:
 
     def as_copy(_pickler: object, item: object) -> Any:
         if isinstance(item, type | FunctionType) and item.__module__ == "__main__":
-            return pickle.loads, (cloudpickle.dumps(item),)
+            return pickle.loads, (_dumps(item),)
         return NotImplemented
 
     sys.modules["__main__"] = ModuleType("__main__")

@@ -1,6 +1,7 @@
 """A call in a worker process behaves like a local one, and the worker never outlives its parent."""
 
 import functools
+import inspect
 import logging
 import multiprocessing
 import os
@@ -117,6 +118,19 @@ def test_an_error_keeps_its_class_code_notes_cause_and_traceback(worker):
     assert (str(error), error.remedy, error.__notes__) == ("FL-DATA-SHAPE: no age", "Add it.", ["Add it."])
     assert repr(error.__cause__) == "KeyError('age')"
     assert traceback.extract_tb(error.__traceback__)[-1].name == "read"
+
+
+def test_a_function_keeps_its_source_on_the_way_to_a_worker_and_back(worker):
+    def outer():
+        def inner():
+            return "the inner line"
+
+        return inspect.getsource(inner), inner
+
+    source, returned = run(worker, outer)
+
+    assert "the inner line" in source
+    assert inspect.getsource(returned) == source
 
 
 def test_an_error_of_the_users_own_class_is_caught_as_that_class(worker):

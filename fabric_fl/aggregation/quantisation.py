@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable, Iterator
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -163,7 +164,7 @@ def _drain(blocks: list[int]) -> Iterator[int]:
 class _BlockQuantiser:
     """Quantises an update's values to int32, slice by slice. It has a scratch buffer, so threads cannot share it."""
 
-    def __init__(self, dtype: np.dtype[np.generic], limit: float, scale: float) -> None:
+    def __init__(self, dtype: np.dtype[Any], limit: float, scale: float) -> None:
         exact = math.frexp(scale)[0] == 0.5  # a power of two, by which float32 is multiplied without rounding
         self._scaled = np.empty(BLOCK, dtype if exact else np.float64)
         self._factor = self._scaled.dtype.type(scale)

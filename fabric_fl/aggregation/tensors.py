@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from itertools import accumulate
 from math import prod
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -15,7 +16,7 @@ import numpy.typing as npt
 from fabric_fl.aggregation.errors import BlobError
 from fabric_fl.aggregation.header import MAX_RANK
 
-Array = npt.NDArray[np.generic]
+Array = npt.NDArray[Any]
 
 MAX_TENSORS = 100_000
 MAX_ELEMENTS = 1 << 40
@@ -125,7 +126,7 @@ class Tensors(Mapping[str, Array]):
             kinds_of = ", ".join(sorted(map(str, kinds)))
             remedy = "Convert all arrays to one type, such as float32: array.astype(np.float32)."
             raise BlobError(f"tensors of several types: {kinds_of}", code="FL-BLOB-DTYPE", remedy=remedy)
-        self.dtype: np.dtype[np.generic] = kinds.pop()
+        self.dtype: np.dtype[Any] = kinds.pop()
 
     @classmethod
     def in_order(cls, named: Iterable[tuple[str, Array]]) -> Tensors:

@@ -5,6 +5,7 @@ Its two messages are declared here, in a separate descriptor pool, to avoid a de
 
 import asyncio
 from collections.abc import AsyncIterator
+from typing import Any
 
 import grpc
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
@@ -21,7 +22,7 @@ _STRING, _ENUM = descriptor_pb2.FieldDescriptorProto.TYPE_STRING, descriptor_pb2
 _OPTIONAL = descriptor_pb2.FieldDescriptorProto.LABEL_OPTIONAL
 
 
-def _build_health_check_message_classes() -> tuple[type[Message], type[Message]]:
+def _build_health_check_message_classes() -> tuple[Any, ...]:
     file = descriptor_pb2.FileDescriptorProto(
         name="grpc/health/v1/health.proto", package="grpc.health.v1", syntax="proto3"
     )
@@ -41,7 +42,7 @@ def _build_health_check_message_classes() -> tuple[type[Message], type[Message]]
     pool = descriptor_pool.DescriptorPool()
     pool.Add(file)
     types = pool.FindFileByName(file.name).message_types_by_name
-    return tuple(message_factory.GetMessageClass(types[m.name]) for m in file.message_type)  # type: ignore[return-value]
+    return tuple(message_factory.GetMessageClass(types[m.name]) for m in file.message_type)
 
 
 HealthCheckRequest, HealthCheckResponse = _build_health_check_message_classes()
@@ -77,7 +78,8 @@ class Health:
         )
 
     def _serving_status_response(self) -> Message:
-        return HealthCheckResponse(status=NOT_SERVING if self._stopping.is_set() else SERVING)
+        response: Message = HealthCheckResponse(status=NOT_SERVING if self._stopping.is_set() else SERVING)
+        return response
 
     async def _handle_check_rpc(self, request: Message, context: grpc.aio.ServicerContext) -> Message:
         """Handle the health service's `Check` RPC: return the serving status, or NOT_FOUND for an unknown service."""

@@ -2,6 +2,7 @@
 
 Each file is `quick`, or in one part of `rest` or `libraries`. `--part=rest` runs all the parts `rest-1`, `rest-2`, ….
 `--part=core` runs the quick files, those that are only a little slower, and the stored files of every release.
+`--part=newest` runs the quick files and `NEWEST`.
 """
 
 from __future__ import annotations
@@ -16,6 +17,8 @@ from durations import KEPT, TESTS
 
 NETWORKS = ("integration/test_core_alone.py", "released/test_released_files.py")
 """Quick files that start networks: the README's job with TensorFlow Federated, and two releases."""
+NEWEST = ("unit/data/test_data_reader.py", "unit/data/test_polars_reader.py", "unit/sdk/test_workers.py")
+"""Slower files that depend on details of calamine, polars and cloudpickle."""
 COUNTS = {"rest": 5, "libraries": 2}
 """The number of parts of each kind of slow test. `make help` names them."""
 PARTS = ("quick", *(f"{kind}-{number}" for kind, count in COUNTS.items() for number in range(1, count + 1)))
@@ -89,7 +92,8 @@ def divided() -> dict[str, str]:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--part", choices=(*COUNTS, *PARTS, "core"), required=True, help="which files of tests to run")
+    choices = (*COUNTS, *PARTS, "core", "newest")
+    parser.addoption("--part", choices=choices, required=True, help="which files of tests to run")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -99,4 +103,6 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
     part = divided().get(file)
     if part and config.option.part == "core":
         return None if kind_of(file, _CORE_S) == "quick" or file.startswith("released/test_released_files") else True
+    if part and config.option.part == "newest":
+        return None if part == "quick" or file in NEWEST else True
     return True if part and config.option.part not in (part, part.partition("-")[0]) else None

@@ -38,7 +38,10 @@ case "|$FAIL|" in *"|$*|"*) echo "FAILED a test of $*"; echo "further output"; e
 """
 CHECKS = {
     "test-libraries": ("mypy", "--part=libraries"),
-    "test-release": ("flower_run_cases", "opacus_cases", "test_variant.py", "variant_cases.py", "--part=core"),
+    "test-release": (
+        *("--part=newest", "type.choices", "example bank"),
+        *("flower_run_cases", "opacus_cases", "test_variant.py", "variant_cases.py", "--part=core"),
+    ),
 }
 MICROMAMBA = """#!/bin/sh
 [ "$FAIL" != micromamba ] || exit 1
@@ -170,10 +173,11 @@ def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout
 def test_a_target_runs_every_check_and_fails_if_one_does(checkout, target, failing):
     program = checkout / ".venv-libraries/bin/mypy"
     program.parent.mkdir(parents=True)
-    program.write_text('#!/bin/sh\necho "$*" >>build/ran\ncase "$*" in *"$FAIL"*) exit 1;; esac\n')
+    program.write_text('#!/bin/sh\necho "$*" >>build/ran\necho bank\ncase "$*" in *"$FAIL"*) exit 1;; esac\n')
     program.chmod(0o755)
-    shutil.copy(program, program.with_name("python"))
-    for environment in (".venv", ".venv313"):
+    for name in ("python", "fabric-fl"):
+        shutil.copy(program, program.with_name(name))
+    for environment in (".venv", ".venv313", ".venv-newest"):
         (checkout / environment).symlink_to(".venv-libraries")
     shutil.copy(ROOT / "Makefile", checkout)
     (checkout / "tests/libraries").mkdir(parents=True)
@@ -181,8 +185,9 @@ def test_a_target_runs_every_check_and_fails_if_one_does(checkout, target, faili
         (checkout / name).touch()
     for name in ("tests/test_variant.py", "tests/libraries/variant_cases.py"):
         (checkout / name).write_text("@pytest.mark.release")
+    no_installation = ("STAMP=", "NEWEST_STAMP=", "INSTALL_OLDEST=:", "INSTALL_NEWEST=:")
 
-    done, ran = run(checkout, ["make", target, "STAMP=", "INSTALL_OLDEST=:", "PART="], FAIL=failing)
+    done, ran = run(checkout, ["make", target, *no_installation, "PART="], FAIL=failing)
 
     assert (len(ran), done.returncode) == (len(CHECKS[target]), 0 if failing == "nothing" else 2), done.stderr
 

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
+from packaging.requirements import Requirement
 
 from fabric_fl import extras
 from fabric_fl.extras import EXTRAS, LISTS, pip_calls, requirements
@@ -115,6 +116,16 @@ def test_a_checkout_that_is_not_installed_reads_its_requirements_from_its_file(m
 
     assert requirements() == project()["dependencies"]
     assert names(requirements("tff")) == {"tensorflow", "tensorflow-federated"}
+
+
+@pytest.mark.parametrize("extra", ["examples", "notebook"])
+@pytest.mark.parametrize(("python", "is_allowed"), [("3.11", False), ("3.12", True), ("3.15", True)])
+def test_only_the_python_of_tensorflow_federated_holds_pandas_back(extra, python, is_allowed):
+    wanted = [each for each in map(Requirement, requirements(extra)) if each.name == "pandas"]
+    limits = [each.specifier for each in wanted if not each.marker or each.marker.evaluate({"python_version": python})]
+
+    assert limits
+    assert all("3.1.2" in limit for limit in limits) is is_allowed
 
 
 @pytest.fixture

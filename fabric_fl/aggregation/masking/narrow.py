@@ -154,7 +154,7 @@ class NarrowUpdate:
         return MaskedBlob(self.header, 0, Tensors({names[0]: np.array(self.shifts, np.int16), names[1]: values}))
 
 
-def _pieces(array: npt.NDArray[np.generic]) -> Iterator[npt.NDArray[np.generic]]:
+def _pieces(array: npt.NDArray[Any]) -> Iterator[npt.NDArray[Any]]:
     """Yield a tensor's values in flat slices that fit a core's cache."""
     return (array.reshape(-1)[start : start + BLOCK] for start in range(0, array.size, BLOCK))
 

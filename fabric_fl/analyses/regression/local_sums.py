@@ -278,7 +278,8 @@ class OwnFit:
             return np.zeros((len(records.outcomes), directions.shape[1]))
         if records.family == COX:
             x = np.concatenate([x for _, x in records.chunks(self.scale)])
-            return score_residuals(x, records.time, records.outcomes > 0, x @ self.beta, records.start) @ directions
+            scores = score_residuals(x, records.time, records.outcomes > 0, x @ self.beta, records.start)
+            return np.asarray(scores @ directions)
         residuals = records.outcomes - self.fitted.mean
         return np.concatenate([x @ directions * residuals[rows, np.newaxis] for rows, x in self.centred()])
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -46,7 +47,7 @@ class FileColumnBuffer(ColumnBuffer):
         super().__init__()
         self._path = folder / secrets.token_hex(8)
         self._count = self._waiting = 0
-        self._kind = np.dtype(np.int8)
+        self._kind: np.dtype[Any] = np.dtype(np.int8)
 
     def add(self, part: Integers) -> None:
         """Append the values of the next rows, and write them to the file once enough have accumulated."""

@@ -61,7 +61,7 @@ def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection
             raise TableError(
                 f"{path.name} has no such sheet", remedy="Name one of its sheets as it is written on its tab."
             )
-        chosen = [(name, book.get_sheet_by_name(name)) for name in names]
+        chosen = [(name, book.get_sheet_by_name(name, load_merged_cells=False)) for name in names]
     except TooLargeError:
         raise _too_many_cells_error(path) from None
     except calamine.PasswordError as error:

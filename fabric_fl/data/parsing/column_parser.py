@@ -82,9 +82,8 @@ class ColumnCandidate:
             if self.misfits < MAX_TRACKED_MISFITS:
                 self.unfit_rows.append(rows[places])
             self.misfits += len(places)
-            self.quoted += [
-                (int(rows[index]), str(cells[index])[:80]) for index in places[: _MAX_QUOTED - len(self.quoted)]
-            ]
+            quoted = places[: _MAX_QUOTED - len(self.quoted)].tolist()
+            self.quoted += [(int(rows[index]), str(cells[index])[:80]) for index in quoted]
         if block.outside is not None:
             places = np.flatnonzero(block.outside)
             self.outside += len(places)

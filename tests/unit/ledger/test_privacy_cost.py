@@ -14,6 +14,7 @@ CASES = [
 
 @pytest.mark.parametrize(("noise", "batches", "steps"), CASES)
 def test_costs_are_never_below_those_of_dp_accounting_and_hardly_above(noise: str, batches: int, steps: int) -> None:
+    pytest.importorskip("dp_accounting")
     from dp_accounting import GaussianDpEvent, PoissonSampledDpEvent, SelfComposedDpEvent
     from dp_accounting.rdp import RdpAccountant
 
@@ -29,6 +30,7 @@ def test_costs_are_never_below_those_of_dp_accounting_and_hardly_above(noise: st
     ("epsilon", "delta"), [("3", "0.00001"), ("1", "0.00001"), ("8", "0.001"), ("0.5", "0.000001")]
 )
 def test_a_budget_promises_no_more_than_dp_accounting_finds(epsilon: str, delta: str) -> None:
+    pytest.importorskip("dp_accounting")
     from dp_accounting.rdp import RdpAccountant
 
     place, limit = privacy_accountant.limit(epsilon, delta)

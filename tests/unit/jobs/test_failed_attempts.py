@@ -5,11 +5,14 @@ import subprocess
 import sys
 import threading
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
 from fabric_fl.jobs.failed_attempts import FailedAttempts
+from hlf.osutil import scheduler
 
+CLOCK = SimpleNamespace(now=0)
 JOB = """
 import os, signal, sys, time
 from pathlib import Path
@@ -32,9 +35,15 @@ def failing(folder):
     return attempts.failing
 
 
-def fail(folder, work="training", error=MemoryError, *, is_stopped=False):
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    monkeypatch.setattr(scheduler, "monotonic", lambda: CLOCK.now)
+
+
+def fail(folder, work="training", error=MemoryError, *, is_stopped=False, after_s=100):
     attempts = FailedAttempts(folder)
     with suppress(error), attempts.job(lambda: is_stopped), attempts.attempt(work):
+        CLOCK.now += after_s
         raise error
 
 
@@ -58,6 +67,33 @@ def test_the_third_failure_in_a_row_counts_until_that_work_succeeds(tmp_path):
         assert attempts.failing is None
         assert not any(file.read_bytes() for file in tmp_path.iterdir())
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize(
+    ("lasted", "silent_s", "is_warned"),
+    [((0, 0, 0), 1, False), ((5, 8, 20), 9, False), ((900, 900, 20), 31, False), ((99, 99, 99), 150, True)],
+)
+def test_a_job_that_outlasts_earlier_errors_by_half_is_not_failing(tmp_path, lasted, silent_s, is_warned):
+    for seconds in lasted:
+        fail(tmp_path, error=NameError, after_s=seconds)
+    attempts = FailedAttempts(tmp_path)
+
+    with attempts.job(lambda: False), attempts.attempt("training"):
+        assert (attempts.failing == "training") == is_warned
+        CLOCK.now += silent_s
+        assert attempts.is_failing
+        CLOCK.now += 1
+        assert not attempts.is_failing
+
+
+def test_failures_of_an_unknown_or_great_length_are_never_outlasted(tmp_path):
+    (tmp_path / "unfinished-training").write_bytes(bytes(2))
+    fail(tmp_path, after_s=300)
+    attempts = FailedAttempts(tmp_path)
+
+    with attempts.job(lambda: False):
+        CLOCK.now += 10**6
+        assert attempts.is_failing
 
 
 def test_one_job_that_retries_counts_once(tmp_path):
@@ -103,7 +139,7 @@ def test_sigterm_for_a_forked_worker_does_not_excuse_its_job(tmp_path):
     fail(tmp_path)
 
     assert run(tmp_path, f"os.fork() or {TERMINATE}; os.wait(); raise MemoryError") == 1
-    assert failing(tmp_path) == "training"
+    assert (tmp_path / "unfinished-training").stat().st_size == 3
 
 
 def test_only_a_job_after_a_failure_gets_a_signal_handler_and_it_leaves_none(tmp_path):

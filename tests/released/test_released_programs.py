@@ -7,8 +7,10 @@ from pathlib import Path
 
 import inventory
 import pytest
+from network_in_memory import network_in_memory
 from versions import VERSIONS
 
+import fabric_fl as fl
 from fl_chaincode.release import RELEASE, rules_digest
 
 BY_POSITION = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
@@ -171,3 +173,14 @@ def test_changed_rules_have_a_later_release_than_the_last_released_ones():
         "RELEASE in chaincode/fl_chaincode/release.py must be later than the last release's if, and only if, the "
         "contract's source has changed. Set it to the coming version; every network must then upgrade its contract."
     )
+
+
+def test_the_first_argument_of_a_plug_ins_hook_has_the_attributes_of_its_organisation(tmp_path):
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        me = network["North"]
+        me.create_task("t", fl.weights_of([0.5]), rounds=1)
+        participation = me._latest
+
+        assert participation.model("t").digest == me.latest("t").digest
+        assert (participation.reader, participation.rules) == (participation.organisation.reader, None)
+        assert not hasattr(participation, "misspelt")

@@ -16,6 +16,9 @@ OVERRIDE = re.compile(r"[\u202a-\u202e\u2066-\u2069]")
 """Matches a character that changes the direction of all text after it."""
 _HARMFUL_IN_A_LINE = re.compile(f"{CONTROL.pattern}|{OVERRIDE.pattern}")
 _HARMFUL_IN_LINES = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069](?<!\r(?=\n))")
+_PLAIN = r"[^\n\u202a-\u202e\u2066-\u2069]*"
+_CLOSED = re.compile(rf"[\u202a\u202b]{_PLAIN}\u202c|[\u2066-\u2068]{_PLAIN}\u2069")
+"""Matches an embedding or an isolate that is closed in the same line."""
 
 
 def _visible(character: str) -> str:
@@ -34,3 +37,13 @@ def harmless(text: str, *, is_one_line: bool = False, escape: Callable[[str], st
     """
     pattern = _HARMFUL_IN_A_LINE if is_one_line else _HARMFUL_IN_LINES
     return pattern.sub(lambda match: escape(match[0]), text) if pattern.search(text) else text
+
+
+def harmless_name(text: str) -> str:
+    """Return a text as `harmless` does, but with its embeddings and isolates if all are closed.
+
+    A program must match such a text exactly, as a spreadsheet matches a Hebrew header in a formula.
+    """
+    if OVERRIDE.search(_CLOSED.sub("", text)):
+        return harmless(text)
+    return harmless(text, escape=lambda character: character if OVERRIDE.match(character) else _visible(character))

@@ -6,12 +6,17 @@ from typing import Any
 
 import click
 
-from hlf.osutil.harmless_text import harmless
+from hlf.osutil.harmless_text import harmless, harmless_name
 
 
 def echo(text: str = "", *, err: bool = False, nl: bool = True) -> None:
     """Print a text as `click.echo` does, but made harmless."""
     click.echo(harmless(text), err=err, nl=nl)
+
+
+def echo_for_spreadsheet(text: str, *, nl: bool = True) -> None:
+    """Print a formula or a CSV file, whose headers keep their closed marks of direction."""
+    click.echo(harmless_name(text), nl=nl)
 
 
 def confirm(question: str, **options: Any) -> bool:

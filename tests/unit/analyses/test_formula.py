@@ -19,7 +19,7 @@ from fabric_fl.analyses.regression.design_matrix import Factor, Term
 from fabric_fl.analyses.regression.formula import Sheet
 from fabric_fl.cli.results import _print_formula
 from fabric_fl.data import DataSpec
-from fabric_fl.data.formats.export import formula_with_decimal_commas, write_workbook
+from fabric_fl.data.formats.export import csv_line, formula_with_decimal_commas, write_workbook
 from fabric_fl.data.reader import read_new_records
 from fabric_fl.learning import TrainingTask
 from fabric_fl.learning.models.prediction import predict_table
@@ -52,6 +52,8 @@ CELLS = {  # The usual cells of each column, and rare ones, for most of which th
     "smoker": ([0, 1, "0", "1", 2, "yes", "No", "ja", "N", "current", "never", None, "?", "n/a"], ["sometimes", 3]),
     "days": ([1, 30, "200", 365], [None, 401]),
 }
+VALUES = [f"laboratory_value_{number:02}" for number in range(20)]
+ANSWERS = [f"diagnosis_{number:02}" for number in range(12)]
 LIBREOFFICE = pytest.param(spreadsheets.with_libreoffice, marks=pytest.mark.release)
 ENGINES = pytest.mark.parametrize("engine", [spreadsheets.with_python, LIBREOFFICE])
 
@@ -189,7 +191,66 @@ def test_a_long_formula_fits_excel_without_the_rarer_words_which_become_errors(t
     np.testing.assert_equal(spreadsheets.with_python([(formula, rows)], tmp_path), [[10, 0, np.nan]])
 
 
-def test_a_formula_that_excel_rejects_gets_a_warning(caplog):
-    _print_formula(formula_of_answers(60)[0], "point")
+@cache
+def wide_regression():
+    """Return the task, the model and the formula of a regression with 20 values that may be missing, and 12 answers."""
+    columns = [f"{{name: {name}, kind: number, low: 0, high: 100, if_missing: flag}}" for name in VALUES]
+    columns += [f"{{name: {name}, kind: yes-no}}" for name in (*ANSWERS, "died")]
+    frames = [pd.DataFrame(wide_rows(site, 900)) for site in range(3)]
+    tables = tables_of(frames, schema(f"columns: [{', '.join(columns)}]\ntarget: died"))
+    study = new_study("logistic", {"organisations": 3}, told_in_threes(tables))
+    model, _ = run(study, tables, lambda model: study.evaluate(model)["step"] <= 1e-5)
+    task = TrainingTask("logistic", study.architecture, "none", "sgd", "0.1", 1, 1, 10_000, data=study.terms.to_text())
+    return task, ModelBlob(Tensors.in_order([("sums", model)])), study.report(model).formula
+
+
+def wide_rows(seed, count):
+    random = np.random.default_rng(seed)
+    return [
+        {name: None if random.random() < 0.1 else int(random.integers(100)) for name in VALUES}
+        | {name: str(random.choice(["yes", "no"])) for name in (*ANSWERS, "died")}
+        for _ in range(count)
+    ]
+
+
+@ENGINES
+@pytest.mark.parametrize("decimal", ["point", "comma"])
+def test_a_formula_of_32_columns_is_divided_into_cells_that_excel_accepts(engine, decimal, tmp_path, capsys, caplog):
+    task, model, formula = wide_regression()
+    rows = wide_rows(9, 20)
+    rows[0][VALUES[19]], rows[1][ANSWERS[0]], rows[2][VALUES[0]] = "high", "perhaps", 140
+    expected = predicted(task, model, rows, tmp_path)
+    _print_formula(formula, decimal)
+    printed = capsys.readouterr().out
+
+    for line in (printed.replace(",", ".") if decimal == "comma" else printed).splitlines():
+        header, _, cell = line.partition(": ")
+        assert len(cell) <= 8192
+        (results,) = engine([(cell, rows)], tmp_path)
+        rows = [
+            row | {header: "#VALUE!" if np.isnan(value) else value} for row, value in zip(rows, results, strict=True)
+        ]
+
+    assert not caplog.records
+    assert [header for header in rows[0] if header.startswith("p")] == ["part 1", "part 2", "prediction"]
+    assert np.isnan(expected).sum() == 2
+    np.testing.assert_allclose(results, expected, rtol=0, atol=1e-9, equal_nan=True)
+
+
+def test_a_column_with_too_many_levels_for_one_cell_gets_a_warning(caplog):
+    levels = [f"district {number}" for number in range(250)]
+    table = schema(
+        f"columns: [{{name: y, kind: yes-no}}, {{name: district, kind: category, levels: {levels}}}]\ntarget: y"
+    )
+
+    _print_formula(Sheet(table).prediction("linear", None, [], table.features), "point")
 
     assert [record.code for record in caplog.records] == ["FL-WARN-LONG-FORMULA"]
+
+
+@pytest.mark.parametrize(("header", "is_exact"), [("\u202b\u05d2\u05d9\u05dc\u202c", True), ("age\u202e", False)])
+def test_a_header_keeps_its_closed_marks_of_direction_and_others_get_a_warning(header, is_exact, capsys, caplog):
+    _print_formula(f"=2*[@[{header}]]", "point")
+
+    assert (header in capsys.readouterr().out) == (header in csv_line(header, 1)) == is_exact
+    assert [record.code for record in caplog.records] == ([] if is_exact else ["FL-WARN-FORMULA-NAME"])

@@ -2,6 +2,7 @@
 
 from functools import partial
 
+import numpy as np
 import pytest
 from copied_data import COPIES, CopyChecks, X, Y, train_with_noise
 
@@ -45,6 +46,32 @@ def test_a_pipeline_that_repeats_is_refused_even_if_it_takes_no_more_than_was_de
     assert "`epochs`" in raised.value.remedy
 
 
+def test_the_first_pass_of_a_repeat_trains_although_some_rows_are_equal(train_on, tf):
+    rows = np.arange(60) % 50
+    data = tf.data.Dataset.from_tensor_slices((X[rows], Y[rows])).repeat().batch(13).take(4)
+
+    assert train_on(data, declared=(X[rows], Y[rows])) == []
+
+
+def test_a_repeat_without_evident_copies_gets_a_warning(train_on, tf):
+    data, rows = tf.data.Dataset, np.arange(60) % 58
+    features = data.from_tensor_slices(X[rows])
+    labelled = data.range(2).flat_map(
+        lambda label: data.zip(features.shard(2, label), data.from_tensors(label).repeat())
+    )
+
+    (warning,) = train_on(labelled)
+
+    assert "has a dataset with `repeat`" in warning
+
+
+def test_a_repeat_of_altered_copies_beyond_the_declaration_is_refused(train_on, records, tf):
+    altered = records.repeat(2).map(lambda row: row | {"x": row["x"] + tf.random.normal([4])})
+
+    with pytest.raises(DataError, match="has a dataset that repeats its records"):
+        train_on(altered)
+
+
 def test_records_that_two_local_clients_share_are_copies(train_on, records):
     rows = COPIES["oversampled"]
 
@@ -57,7 +84,10 @@ def test_a_repeat_is_found_anywhere_in_a_pipeline_unless_it_copies_no_record(tf,
     halves = [records.shard(2, 0), records.shard(2, 1)]
     turns = data.range(2).repeat(30)
     repeating = {
-        "endless": records.repeat().take(60),
+        "endless": records.repeat().take(61),
+        "in batches": records.repeat().batch(16).take(4),
+        "shuffled across passes": records.repeat().shuffle(100).take(10),
+        "before the first pass": records.repeat(2).repeat().take(60),
         "interleaved": data.range(2).interleave(lambda number: records.shard(2, number).repeat(2)),
         "by label": records.flat_map(lambda row: data.from_tensors(row).repeat(1 + 4 * row["y"])),
         "balanced": data.sample_from_datasets([records.take(5).repeat(), records.skip(5)]).take(60),
@@ -67,6 +97,7 @@ def test_a_repeat_is_found_anywhere_in_a_pipeline_unless_it_copies_no_record(tf,
     }
     single = {
         "plain": records.shuffle(60).batch(8),
+        "first pass": records.shuffle(60).repeat().map(lambda row: row).batch(15).take(4).shuffle(4),
         "one epoch": records.repeat(1),
         "one epoch for each client": data.range(2).interleave(lambda number: records.shard(2, number).repeat(1)),
         "constant weight": data.zip(records, data.from_tensors(1.0).repeat()),

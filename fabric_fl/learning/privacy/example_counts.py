@@ -24,7 +24,7 @@ class ExampleCounts:
         distinct: The number of different ones.
         distinct_features: The number of different features, whatever their labels.
         multiple: The greatest common divisor of how often each example occurs: 5 for a table that is tiled five times.
-        has_repeat: Whether a pipeline repeats its records. It may also alter them, so that none are equal.
+        has_repeat: Whether a pipeline may repeat its records. It may also alter them, so that none are equal.
     """
 
     examples: int

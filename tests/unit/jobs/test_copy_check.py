@@ -1,6 +1,7 @@
 """Copies of records in a task with noise, with numpy and with custom trainers."""
 
 import re
+from collections import Counter
 from functools import partial
 from pathlib import Path
 
@@ -40,6 +41,33 @@ def test_a_few_equal_rows_and_a_separate_holdout_get_no_warning(train):
     rows = np.arange(60) % 57
 
     assert train((X[rows], Y[rows]), declared=(X[rows], Y[rows]), holdout=(X[60:], Y[60:])) == []
+
+
+def test_a_table_that_has_grown_a_little_trains_although_a_few_rows_are_equal(train):
+    rows = np.arange(65) % 59
+
+    (warning,) = train((X[rows], Y[rows]))
+
+    assert "has 65 examples, and has declared 60" in warning
+
+
+def test_a_tiled_table_is_refused_even_with_a_small_surplus(train):
+    rows = np.arange(62) % 31
+
+    with pytest.raises(DataError, match="has 62 examples, of which only 31 differ"):
+        train((X[rows], Y[rows]))
+
+
+@pytest.mark.parametrize("own", [Counter([0, 1]), lambda: Counter([0, 1]), lambda labels: len(set(labels))])
+def test_a_custom_trainer_may_use_the_name_of_a_later_optional_method(tmp_path, own):
+    trainer = NumpyTrainer((X[:60], Y[:60]), holdout=(X[60:], Y[60:]))
+    trainer.example_counts, trainer.has_changing_holdout = own, True
+
+    with network_in_memory(tmp_path, [], [trainer], names=["North"]) as network:
+        network["North"].declare("care", (X[:60], Y[:60]), epsilon=3)
+        network["North"].create_task("t", MODEL, purpose="care", privacy={"epsilon": 3}, rounds=1)
+
+        assert network["North"].run("t").number == 1
 
 
 def test_copies_train_in_a_task_without_noise(tmp_path):

@@ -22,6 +22,7 @@ from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.library_lookup import library_of
 from fabric_fl.learning.nested_arrays.convert import keyed_children
 from fabric_fl.learning.own_code.job import Job
+from fabric_fl.learning.own_code.loaded_model import used_by_loop
 from fabric_fl.learning.own_code.signatures import Fit
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.notices import warn
@@ -61,10 +62,11 @@ class Rounds:
         run = greenlet(lambda: self._load(self._train(self._fit)))
         run.gr_context = copy_context()
         try:
-            job = _resume(run)
-            while not run.dead:
-                yield job
+            with used_by_loop(self._model):
                 job = _resume(run)
+                while not run.dead:
+                    yield job
+                    job = _resume(run)
         except TrainerError as error:
             error.add_note("In a loop over `rounds`, `fit` is the loop's body, and trains the model that you passed.")
             raise

@@ -25,7 +25,7 @@ _LIBRARIES = {
     "keras": ("keras",),
     "torch": ("torch",),
 }
-_STAYING = ("alone", "module", "module_without_data", "together")
+_STAYING = ("alone", "leave_last_model", "module", "module_without_data", "together")
 """Methods whose results are of use only in this process. `module` must also work after the workers have ended."""
 
 

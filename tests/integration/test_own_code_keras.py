@@ -7,6 +7,7 @@ import pytest
 from own_keras import DATA, OwnKerasChecks, X
 from own_tasks import EXAMPLES, OwnTask
 
+import fabric_fl as fl
 from fabric_fl.learning import DataError, ModelError
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.own_code.examples import count_examples, split
@@ -162,3 +163,14 @@ def test_the_gradient_on_arrays_is_traced_unless_the_model_runs_only_eagerly(ker
 
     assert slopes == pytest.approx(expected, rel=0.01, abs=0.005)
     assert set(modes[1:]) == {not is_traceable}
+
+
+def test_a_part_that_is_not_built_is_named(keras):
+    class Pretraining(keras.Model):
+        def __init__(self):
+            super().__init__()
+            self.augment = keras.Sequential([keras.layers.GaussianNoise(0.1)], name="noise")
+            self.restore = keras.Sequential([keras.Input((4,)), keras.layers.Dense(4)])
+
+    with pytest.raises(ModelError, match="part 'noise' is not built"):
+        fl.weights_of(Pretraining())

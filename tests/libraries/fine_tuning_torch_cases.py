@@ -177,11 +177,14 @@ def test_a_holdout_that_changes_between_reads_gets_a_warning(tmp_path, caplog, d
     held_out = holdout() if isinstance(holdout(), float) else {name: holdout() for name in NAMES}
     with network_in_memory(tmp_path, []) as network:
         network["North"].create_task("t", fl.weights_of(build), rounds=1)
-        network.train("t", {name: data() for name in NAMES}, holdout=held_out, model=build, fit=step, evaluate=measure)
+        result = network.train(
+            "t", {name: data() for name in NAMES}, holdout=held_out, model=build, fit=step, evaluate=measure
+        )
         metrics = network["North"].ledger.find_settlement("t", 1).metrics
 
     assert codes(caplog).count(CHANGING) == 3 * is_warned
-    assert ("changing_holdout" in metrics) == is_published
+    assert ("unrelated.changing-holdout" in metrics) == is_published
+    assert [*result.history[-1]["mean"]] == ["loss"]
     assert sys.getprofile() is None
 
 
@@ -324,7 +327,7 @@ class Batches:
         return 3
 
     def __iter__(self):
-        return iter(())
+        return iter([(X[:4], X[:4, 0])] * 3)
 
 
 @pytest.mark.parametrize(

@@ -64,7 +64,7 @@ def test_released_values_give_the_manifests_of_the_released_chart(name):
 
 
 def test_all_values_of_the_last_released_chart_are_still_valid():
-    with tarfile.open(ROOT / "tests" / "released" / "94fbfe3d" / "chart.tgz") as chart:
+    with tarfile.open(ROOT / "tests" / "released" / "d5d37d83" / "chart.tgz") as chart:
         released = yaml.safe_load(chart.extractfile("fabric-fl/values.yaml"))
 
     assert released.keys() <= VALUES.keys()

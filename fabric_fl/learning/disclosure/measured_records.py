@@ -108,6 +108,8 @@ class MeasuredRecords:
 
     def obstacle(self, examples: int | None) -> str:
         """Return why metrics on the chosen records, whose number is `examples`, must not be published; else ""."""
+        if examples is None and (length := self._trainer.uncounted_holdout_length):
+            examples = length()
         return self._obstacle or (self._too_few if examples is not None and examples < self._least else "")
 
     def notice(self, examples: int | None) -> str:

@@ -1,13 +1,15 @@
 """Store a model's "local" arrays, which each organisation trains but never sends, so that they survive a restart.
 
 They are saved in the organisation's private folder after each round, under the number of the model that it trained.
+Their initial values have the number 0, so that the first round can be repeated, too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from io import BytesIO
 from pathlib import Path
+from typing import Any
 
 import numpy as np
 
@@ -17,7 +19,7 @@ from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.architecture import KIND, Architecture
-from fabric_fl.learning.own_code.roles import Part
+from fabric_fl.learning.own_code.roles import Part, Role
 from fl_chaincode.records import Task
 
 
@@ -44,10 +46,19 @@ class LocalArrays:
             for name, values in (() if newest is None else newest[1].items())
         }
 
-    def save(self, number: int, parts: Sequence[Part], changed: Collection[int]) -> None:
+    def initial(self, parts: Sequence[Part]) -> dict[int, Array]:
+        """Return copies of a model's local arrays before `fit`, for `save`; none once any are stored."""
+        local = {place: part for place, part in enumerate(parts) if part.role is Role.LOCAL}
+        if not local or self._state is None or self._state.numbers():
+            return {}
+        return {place: np.array(as_array(part.value)) for place, part in local.items()}
+
+    def save(self, number: int, parts: Sequence[Part], changed: Collection[int], initial: Mapping[int, Array]) -> None:
         """Store, for the round of model `number`, the arrays that have changed, now or before a restart."""
         if self._state is not None and not self.is_read_only and (places := sorted({*changed, *self.stored()})):
-            self._state.save(number, Tensors.in_order((f"{place}", _packed(parts[place])) for place in places))
+            if initial:
+                self._state.save(0, _packed({place: initial[place] for place in places}))
+            self._state.save(number, _packed({place: parts[place].value for place in places}))
 
 
 def local_array_store(private: Path, task: str) -> LocalState:
@@ -70,7 +81,11 @@ def inherit_local_arrays(task: Task, earlier: Task, number: int, private: Path) 
         local_array_store(private, task.id).save(0, stored[1])
 
 
-def _packed(part: Part) -> Array:
+def _packed(arrays: Mapping[int, Any]) -> Tensors:
+    return Tensors.in_order((f"{place}", _as_integers(array)) for place, array in arrays.items())
+
+
+def _as_integers(array: Any) -> Array:
     file = BytesIO()
-    np.save(file, as_array(part.value), allow_pickle=False)
+    np.save(file, as_array(array), allow_pickle=False)
     return np.frombuffer(file.getvalue() + bytes(file.tell() % 2), "<u2")

@@ -85,6 +85,10 @@ class ModelGroup(Weights):
     def optimizer_steps(self) -> int:
         return sum(member.optimizer_steps() for member in self._members.values())
 
+    def require_all_arrays(self) -> None:
+        for member in self._members.values():
+            member.require_all_arrays()
+
     def review(self) -> None:
         for member in self._members.values():
             member.review()

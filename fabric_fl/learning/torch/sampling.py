@@ -73,7 +73,10 @@ def sampled_examples(loader: Any, ranks: int = 1) -> Sampled:
 
 
 def undivided(data: Any, ranks: int) -> Any:
-    """Return the examples of all ranks if `data` is a loader with a `DistributedSampler`; otherwise `data` itself."""
+    """Return the examples of all ranks if `data` is a loader that divides them; otherwise `data` itself."""
+    shard: Any = getattr(data, "batch_sampler", None)
+    if getattr(shard, "num_processes", 1) > 1:  # Accelerate has prepared the loader.
+        return sampled_examples(torch.utils.data.DataLoader(data.dataset, batch_sampler=shard.batch_sampler)).dataset
     sampler = getattr(getattr(data, "batch_sampler", None), "sampler", getattr(data, "sampler", None))
     return sampled_examples(data, ranks).dataset if isinstance(sampler, torch.utils.data.DistributedSampler) else data
 

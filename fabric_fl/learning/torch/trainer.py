@@ -27,6 +27,7 @@ from fabric_fl.learning.own_code.accounting import names_of
 from fabric_fl.learning.own_code.frozen_statistics import FrozenStatisticsCheck
 from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_ignored_steps, warn_of_unread_share
+from fabric_fl.learning.own_code.loaded_model import note_load
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.start_check import StartCheck
@@ -129,6 +130,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
         self._module: TaskModule | None = None
+        self._has_used_model = False  # whether training or scoring has left other weights in the user's module
 
     @property
     def adds_noise(self) -> bool:
@@ -159,7 +161,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         module = self._prepared(task, model)
         if task.privacy is not None:
             require_without_statistics(task, module)
-        module.load(model)
+        self._load(module, model)
         module.net.eval()
         for data in (self._data, self._holdout):
             if data is not None:
@@ -247,16 +249,28 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
     def module(self, task: TrainingTask, model: ModelBlob) -> Any:
         """Return a CPU copy of the module with `model`'s weights and its adapters merged, in eval mode."""
         module = self._prepared(task, model)
-        module.load(model)
+        self._load(module, model)
         return in_evaluation(with_merged_adapters(copy.deepcopy(module.net).to("cpu")))
 
     def module_without_data(self) -> Callable[[TrainingTask, ModelBlob], Any]:
         """Return a function like `module`, which does not keep the data in memory."""
         return partial(_copy_with_weights, self._own, self._allow)
 
+    def leave_last_model(self, task: TrainingTask, last: Callable[[], ModelBlob]) -> None:
+        """Give the user's module the model that `last` returns, if a job has trained or scored with that module."""
+        if self._has_used_model and self._own is not None:
+            model = last()
+            self._load(self._prepared(task, model), model)
+        self._has_used_model = False
+
     def close(self) -> None:
         """Drop the cached PyTorch module, to free its memory."""
         self._key, self._module = None, None
+
+    def _load(self, module: TaskModule, model: ModelBlob) -> None:
+        self._has_used_model = True
+        module.load(model)
+        note_load(self._own)
 
     def _to_train_on(self, data: Any) -> TorchData:
         return TorchData(data, self._workers)
@@ -292,7 +306,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         """Train the task's module from these weights, and return it."""
         self._read(task)
         module = self._prepared(task, model)
-        module.load(model)
+        self._load(module, model)
         with seeded(self._seed_of_rank(seed), task.seed_key), _reporting_out_of_memory():
             if task.privacy is not None:
                 train_module_dp_sgd(task, module, self._data, self._device)
@@ -440,7 +454,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         """Yield (mean loss, outputs, labels, fraction of the held-out examples) for each held-out batch."""
         self._read(task)
         held_out, module = self._held_out(), self._prepared(task, model)
-        module.load(model)
+        self._load(module, model)
         module.net.eval()
         # Gradients take as much memory as in training. Without them, four times as many examples fit.
         size = -(-task.batch_size // self._accumulate) * (1 if torch.is_grad_enabled() else 4)

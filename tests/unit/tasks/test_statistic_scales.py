@@ -36,10 +36,10 @@ def evaluate(model, _data):
     return {"loss": float(np.mean(np.abs(model["running_var"] - MEAN_VARIANCE)))}
 
 
-def train(network, task, first=None, **fields):
+def train(network, task, first=None, feature=0, **fields):
     first = first or pretrained()
     created = network["North"].create_task(task, fl.weights_of(first, statistics=["running_*"]), **fields)
-    data = {name: np.zeros((size, 1)) for name, size in SIZES.items()}
+    data = {name: np.full((size, 1), feature) for name, size in SIZES.items()}
     return created, network.train(task, data, holdout=data, model=first, fit=fit, evaluate=evaluate)
 
 
@@ -90,7 +90,11 @@ def test_scores_are_those_of_a_task_with_one_coarse_scale(tmp_path, rule):
 
 @pytest.mark.parametrize(
     ("variance", "fields", "cause"),
-    [(1, {}, "unscaled columns"), (20_000, {"quantisation": USUAL | {"statistics": []}}, "pretrained networks")],
+    [
+        (1, {"feature": 90}, "unscaled columns"),
+        (1, {"feature": 2}, "from scratch"),
+        (20_000, {"quantisation": USUAL | {"statistics": []}}, "pretrained networks"),
+    ],
 )
 def test_the_error_about_the_range_names_a_setting_that_fits_and_the_cause(tmp_path, variance, fields, cause):
     with network_in_memory(tmp_path, []) as network:
@@ -100,7 +104,7 @@ def test_the_error_about_the_range_names_a_setting_that_fits_and_the_cause(tmp_p
         setting = ast.literal_eval(re.search(r"`quantisation=(.*?)`", remedy)[1])
         _, result = train(network, "u", pretrained(variance), rounds=1, quantisation=setting)
 
-    assert re.findall("unscaled columns|pretrained networks", remedy) == [cause]
+    assert re.findall("unscaled columns|from scratch|pretrained networks", remedy) == [cause]
     assert setting["f"] == 24
     assert result.model["running_var"] == pytest.approx((variance + np.array(MEAN_VARIANCE)) / 2, abs=1e-3)
 

@@ -3,8 +3,9 @@
     python tests/released/objects.py LIBRARY_OR_ROW …
 
 A row trains, reads `result.model` twice, and passes it to a second task. Each of these steps prints a line with types,
-identities, the calls of the user's code, and the state of the random generators. Weights only count steps, so that
-every processor gets the same. This script must run with every release since 0.7.0.
+identities, the calls of the user's code, and the state of the random generators. A last line says what the objects that
+these tasks got hold afterwards. Weights only count steps, so that every processor gets the same. The global model takes
+half of each update, so that it differs from the local weights. This script must run with every release since 0.7.0.
 """
 
 import hashlib
@@ -16,9 +17,10 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from importlib import import_module
+from types import FunctionType
 from typing import Any
 
 import numpy as np
@@ -60,6 +62,7 @@ class Program:
 
     Attributes:
         described: The fields with which a task describes the model; None for a task from `weights_of`.
+        change: Changes the first task's model before the second task trains it.
         varies: Whether the calls during training vary, because Keras traces the code, or reads ahead in a thread.
     """
 
@@ -67,6 +70,7 @@ class Program:
     data: Any = (X, Y)
     options: dict = field(default_factory=dict)
     described: dict | None = None
+    change: Any = None
     varies: bool = False
 
 
@@ -80,6 +84,26 @@ def values_of(model):
             value for part in (model.values() if isinstance(model, Mapping) else model) for value in values_of(part)
         ]
     return [model] if hasattr(model, "shape") else sys.modules["jax"].tree.leaves(model)
+
+
+def numbers_of(model):
+    """Return all of a model's weights, sorted; None for a function that builds one."""
+    if isinstance(model, FunctionType | partial):
+        return None
+    return np.sort(np.concatenate([np.ravel(value.tolist()) for value in values_of(model)]))
+
+
+def weights_held(model, before, committed):
+    if before is None:
+        return "is a function"
+    if np.array_equal(numbers_of(model), before):
+        return "is untouched"
+    is_global = np.isin(numbers_of(committed.weights.tensors.arrays()), numbers_of(model)).all()
+    return "is the global model" if is_global else "has other weights"
+
+
+def count_in(model, place):
+    return round(float(values_of(model)[place].reshape(-1)[0]), 2)
 
 
 def form_of(model):
@@ -185,6 +209,35 @@ def torch_fit(trace, model, job):
 
 def of_modules(build, trace):
     return Program(build(partial(torch_module, trace)), options={"fit": partial(torch_fit, trace)})
+
+
+def with_new_head(trace):
+    torch = import_module("torch")
+
+    def change(net):
+        net.last = torch.nn.Linear(1, 3)
+        torch.nn.init.zeros_(net.last.weight)
+        torch.nn.init.zeros_(net.last.bias)
+
+    return replace(of_modules(lambda build: build(), trace), change=change)
+
+
+def with_unfrozen_layer(trace):
+    """The first task trains only the weight, and the second also the bias, whose value the lines show."""
+    net = torch_module(trace)
+    net.layer.bias.requires_grad_(False)
+
+    def fit(model, job):
+        trace.count("fit", job.data)
+        for weight in model.parameters():
+            weight.data += weight.requires_grad
+
+    return Program(net, options={"fit": fit}, change=lambda model: model.requires_grad_(True))
+
+
+def one_object_builder(trace):
+    net = torch_module(trace)
+    return of_modules(lambda _build: lambda: net, trace)
 
 
 def torch_data(form, trace):
@@ -343,6 +396,10 @@ _MODELS = {
     "torch/hook": partial(of_modules, lambda build: build("hook")),
     "torch/lambda": partial(of_modules, lambda build: build("lambda")),
     "torch/lambda that calls the original": partial(of_modules, lambda build: build("original")),
+    "torch/new head": with_new_head,
+    "torch/unfrozen layer": with_unfrozen_layer,
+    "torch/builder of one object": one_object_builder,
+    "torch/builder of a lambda that calls the original": partial(of_modules, lambda build: partial(build, "original")),
     "torch/list of modules": partial(of_modules, lambda build: [build(), build("hook")]),
     "torch/dict of modules": partial(of_modules, lambda build: {"a": build(), "b": build()}),
     **{f"{name}/{form}": partial(keras_form, name, form) for name in ("keras2", "keras3") for form in _KERAS_FORMS},
@@ -391,7 +448,7 @@ def observed(trace, step, *, is_exact=True):
 
 
 def facts_of(me, name):
-    trace, results, models = Trace(), [], []
+    trace, results, models, held = Trace(), [], [], []
     program = ROWS[name](trace)
     training = {"batch_size": BATCH} | ({"steps": 2} if name.endswith(", steps") else {})
 
@@ -399,13 +456,16 @@ def facts_of(me, name):
         task = f"row-{list(ROWS).index(name)}-{len(results)}"
         created = fl.weights_of(model) if program.described is None else model
         fields = {"rounds": 1, "seed": 1, "training": training, "scoring": {"rule": "none"}}
+        fields["server"] = {"step": "fedavg", "learning_rate": "0.5"}
         me.create_task(task, created, **fields, **program.described or {})
+        before = numbers_of(model)
         results.append(me.train(task, program.data, model=model, public_seed=True, **program.options))
+        held.append(weights_held(model, before, results[-1].committed))
         return f"model {results[-1].number}"
 
     def summary(model):
         is_counted = program.described is None or name.startswith("keras")  # PyTorch's built-in loop really learns.
-        count = f" at {round(float(values_of(model)[-1].reshape(-1)[0]), 1)}" if is_counted else ""
+        count = f" at {count_in(model, -1)}" if is_counted else ""
         return form_of(model) + count
 
     def read():
@@ -413,9 +473,16 @@ def facts_of(me, name):
         models.append(first)
         return f"{summary(first)}; is the user's: {first is program.model}; is read again: {first is not second}"
 
+    def train_again():
+        if program.change:
+            with import_module("torch").random.fork_rng():
+                program.change(models[0])
+        return train(models[0])
+
     def read_both():
         first = results[0].model
-        facts = f"first {summary(first)}; is the earlier object: {first is models[0]}"
+        arrays = f" with {len(values_of(first))} arrays, the first at {count_in(first, 0)}" if program.change else ""
+        facts = f"first {summary(first)}{arrays}; is the earlier object: {first is models[0]}"
         second = results[1].model
         return f"{facts}; second {summary(second)}; is the first: {second is first}"
 
@@ -423,7 +490,7 @@ def facts_of(me, name):
     steps = {
         "1 train": partial(observed, trace, partial(train, program.model), is_exact=is_exact),
         "2 read": partial(observed, trace, read),
-        "3 train again": partial(observed, trace, lambda: train(models[0]), is_exact=is_exact),
+        "3 train again": partial(observed, trace, train_again, is_exact=is_exact),
         "4 read both": partial(observed, trace, read_both),
     }
     for label, step in steps.items():
@@ -433,6 +500,7 @@ def facts_of(me, name):
             logging.getLogger(__name__).exception(name)
             yield f"{name} | {label}: raises {type(error).__name__}"
             return
+    yield f"{name} | 5 afterwards: the user's object {held[0]}; the second task's {held[1]}"
 
 
 if __name__ == "__main__":

@@ -18,4 +18,4 @@ def test_a_row_ends_as_in_an_earlier_release(row):
 def test_each_release_since_0_7_0_has_each_row_and_each_row_must_reach_its_end():
     for backup in RELEASED.glob("*/backup.json"):
         assert recorded(backup.parent.name).keys() == ROWS.keys()
-    assert all(expected(row)[-1].startswith("4 read both: first") for row in ROWS)
+    assert all(expected(row)[-1].startswith("5 afterwards") for row in ROWS)

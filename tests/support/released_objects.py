@@ -1,4 +1,7 @@
-"""How each row of `tests/released/objects.py` must end: as in 0.7.0, unless it is listed here."""
+"""How each row of `tests/released/objects.py` must end: as in 0.7.0, unless it is listed here.
+
+Since 0.10.0, an object that a task has trained ends with the global model, and `first.model` is then a copy.
+"""
 
 import subprocess
 import sys
@@ -21,6 +24,13 @@ AS_ONE_MODEL = {
     "torch/list of modules": ("torch/hook", {"Net": "list of Net", **_TWICE}),
 }
 """0.7.0 rejects several models, and 0.8.0 replaces their result. Each ends as a row of 0.7.0, with other words."""
+WITHOUT_COPY = {*(f"{keras}/no get_config" for keras in _KERAS), "torch/lambda that calls the original"}
+FURTHER_WORDS = {
+    "torch/new head": {"at 1.0 with 4 arrays, the first at 1.5": "at 0.5 with 4 arrays, the first at 0.5"},
+    "torch/unfrozen layer": {"at 1.0 with 2 arrays, the first at 1.5": "at 0.0 with 2 arrays, the first at 0.5"},
+    "torch/builder of a lambda that calls the original": {"calls {}": "calls {'forward': 3}"},
+}
+"""What else changes in the fourth line of these rows, where `first.model` is replaced."""
 
 
 def by_row(text):
@@ -45,7 +55,20 @@ def expected(row):
     lines = recorded("94fbfe3d" if row in AS_IN_0_8_0 else "60132709")[source]
     for old, new in words.items():
         lines = [line.replace(old, new) for line in lines]
-    return lines
+    *earlier, both, afterwards = lines
+    if afterwards.endswith("has other weights") and row not in WITHOUT_COPY:
+        both = _with_first_tasks_model(row, both)
+    return [*earlier, both, afterwards.replace("has other weights", "is the global model")]
+
+
+def _with_first_tasks_model(row, line):
+    """Return the fourth line since 0.10.0. Before, `first.model` had the local weights of the second task."""
+    words = FURTHER_WORDS.get(row, {}) | {"at 1.5;": "at 0.5;", "earlier object: True": "earlier object: False"}
+    if "built-in loop" in row:  # Each result's module is checked with one call.
+        words |= _TWICE
+    for old, new in words.items():
+        line = line.replace(old, new)
+    return line
 
 
 @cache

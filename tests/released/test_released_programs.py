@@ -165,7 +165,7 @@ def test_the_compatibility_check_detects_breaking_changes():
 
 
 def test_changed_rules_have_a_later_release_than_the_last_released_ones():
-    released, digest = (0, 6, 0), "2cff06cbf9cf00638fdb6604a89614ea85eb7df529a9ce0497d2258aa8f89423"
+    released, digest = (0, 9, 0), "8acb670e633fe6f54152e47ea4c58f03c3999459d9456be413fae5959bb257c0"
     now, package = (tuple(map(int, text.split("."))) for text in (RELEASE, importlib.metadata.version("fabric-fl")))
 
     assert released <= now <= package

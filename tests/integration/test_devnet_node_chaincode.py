@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
+import jsonschema
 import node_programs
 import pytest
 
@@ -147,3 +148,12 @@ def test_of_two_increments_of_one_value_the_second_is_invalid(assets: Contract) 
 def test_one_organisations_endorsement_is_not_enough_for_a_node_contract_either(assets: Contract) -> None:
     with pytest.raises(CommitError, match="ENDORSEMENT_POLICY_FAILURE"):
         assets.submit("put", "a", "alone", endorsing_organizations=["Org1MSP"])
+
+
+def test_our_metadata_fit_the_schema_of_the_official_contract_api(network: Network) -> None:
+    modules = Path(node_programs.node_environment(FOLDER, WHAT)["NODE_PATH"])
+    schema = json.loads((modules / "fabric-contract-api/schema/contract-schema.json").read_text())
+
+    metadata = json.loads(network.contract("fl").evaluate("org.hyperledger.fabric:GetMetadata"))
+
+    assert [error.json_path for error in jsonschema.Draft4Validator(schema).iter_errors(metadata)] == []

@@ -66,7 +66,7 @@ class PeerWatch:
         if not height:
             self._stall.interrupt()
             return
-        orderers = self._orderers.heights(profile) if height == self._stall.height else {}
+        orderers = self._orderers.heights(profile, expected=height) if height == self._stall.height else {}
         if max(orderers.values(), default=0) > height:
             # A peer has metrics while it still rebuilds its state, but it answers a query only afterwards.
             height = max((peer_height(profile, peer) for peer in profile.peers if peer.name == self._name), default=0)

@@ -2,7 +2,7 @@
 
 `python -m fabric_fl.network.fabric.watched_peer PEER ORGANISATION OPERATIONS COMMAND…` runs in the network's directory.
 If the peer ends for any other reason, this program ends with its status, so supervisord sees each crash. If this
-program is killed, so is the peer.
+program is killed, so is the peer. SIGUSR1 is passed on, and makes the peer log its goroutines.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
+from subprocess import Popen
 
 from hlf.osutil import child_process
 from hlf.osutil.polling import poll_until
@@ -26,6 +27,7 @@ class WatchedPeer:
 
     def __init__(self, command: Sequence[str]) -> None:
         self._command = command
+        self._process: Popen[bytes] | None = None
         self._is_stalled = False
         self._is_stopping = False
         self._wakeups: SimpleQueue[object] = SimpleQueue()  # Unlike an event, a signal handler can use it safely.
@@ -49,8 +51,13 @@ class WatchedPeer:
         self._is_stopping = True
         self._wakeups.put(None)
 
+    def send_signal(self, number: int) -> None:
+        """Send a signal to the peer, if it runs."""
+        if self._process is not None:
+            self._process.send_signal(number)
+
     def _run_once(self) -> int:
-        peer = child_process.start(self._command)
+        self._process = peer = child_process.start(self._command)
         threading.Thread(target=lambda: self._wakeups.put(peer.wait()), daemon=True).start()
         while not (self._is_stalled or self._is_stopping or peer.returncode is not None):
             with suppress(Empty):  # If another thread receives a signal, its handler runs only after this wait.
@@ -71,6 +78,7 @@ def main(name: str, organisation: str, operations: str, *command: str) -> int:
     peer = WatchedPeer(command)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: peer.stop())
+    signal.signal(signal.SIGUSR1, lambda number, _: peer.send_signal(number))
     threading.Thread(target=_watch, args=(name, organisation, operations, peer.restart), daemon=True).start()
     return peer.run()
 

@@ -51,7 +51,8 @@ class Site:
         peers = [SimpleNamespace(name=PEER)]
         return SimpleNamespace(orderers=self.orderers, peers=peers, participant=SimpleNamespace(channel="fl"))
 
-    def _orderer_heights(self, _):
+    def _orderer_heights(self, _, expected):
+        assert expected == self.height()
         return {f"orderer{index}": height for index, height in enumerate(self.orderers) if height}
 
     def _peer_height(self, *_):
@@ -139,7 +140,7 @@ def test_a_minority_of_the_orderers_cannot_have_a_peer_restarted(site, orderers)
 def peer_command(folder, consortium):
     """Return the command of a peer that prints its process ID, and ends with the status that `end` is given."""
     version = '[ "$1" = node ] || exec echo " Version: v3.1.5"'
-    node = "echo $$; until [ -s end ]; do sleep 0.1; done; exit $(cat end)"
+    node = "trap 'touch goroutines' USR1; echo $$; until [ -s end ]; do sleep 0.1; done; exit $(cat end)"
     (folder / "peer").write_text(f"#!/bin/sh\n{version}\n{node}\n")
     (folder / "peer").chmod(0o755)
     engine = FabricEngine({name: folder / name for name in FABRIC_PROGRAMS})
@@ -177,6 +178,15 @@ def test_a_peer_ends_with_its_watch(tmp_path, number):
         watch.send_signal(number)
 
         assert watch.communicate(timeout=60)[0] == ""
+
+
+def test_the_signal_that_asks_for_goroutines_reaches_the_peer_and_ends_nothing(tmp_path):
+    with watched_peer(tmp_path) as watch:
+        # The watch drops the signal while it still starts the peer.
+        wait_for(lambda: watch.send_signal(signal.SIGUSR1) or (tmp_path / "goroutines").exists(), 60)
+
+        (tmp_path / "end").write_text("2")
+        assert watch.wait(60) == 2
 
 
 def test_a_restart_replaces_the_peers_process(tmp_path):

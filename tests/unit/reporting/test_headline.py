@@ -220,23 +220,6 @@ def test_summary_headline_begins_with_the_outcome():
     assert said.endswith(f" days and {treated:.0f} in 100 have therapy.")
 
 
-def told_of(accuracy, examples):
-    """Return the headline for a model of data in which 74 of 100 patients have no relapse."""
-    columns = "columns:\n- {name: age, kind: number, low: 0, high: 120}\n- {name: relapse, kind: yes-no}\n"
-    counts = {"age": (0, 100, *[0] * 63), "relapse": (0, 74, 26)}
-    terms = DataSpec(schema(f"{columns}target: relapse\n"), counts, "data")
-    metrics = {"accuracy": accuracy * 10**4, "loss": 500_000, "num_examples": examples * 10**6}
-    result = outcome("binary_crossentropy", terms.to_text(), {1: metrics})
-    return prediction_headline(terms, result).sentence
-
-
-def test_prediction_headline_compares_the_model_with_the_majority_class():
-    both = "The model is right for {} in 100 records; always saying “no” is right for 74."
-
-    assert told_of(76, 250).startswith("The model's loss is 0.5, against 0.573 ")
-    assert told_of(90, 250) == both.format(90)
-
-
 def test_prediction_headline_uses_the_benefit_totals_if_they_exist():
     terms = DataSpec(scenes.SCHEMA, scenes.COUNTS, "heart-data")
     result = outcome("binary_crossentropy", terms.to_text(), {1: {"accuracy": 800_000, "loss": 400_000}})
@@ -246,7 +229,11 @@ def test_prediction_headline_uses_the_benefit_totals_if_they_exist():
     told = prediction_headline(terms, result, worth)
 
     assert told.sentence == (
-        "The model predicts better than giving all records the same probability: its squared errors are 10.0% smaller."
+        "The model predicts better than giving all of an organisation's records the same probability: its squared "
+        "errors are 10.0% smaller."
     )
-    assert told.people == f"The model is right for 76 in 100 records; always saying “no” is right for 74. {worth.title}"
+    assert told.people == (
+        "The model is right for 76 in 100 records; always giving each organisation's commonest outcome is right for "
+        f"74. {worth.title}"
+    )
     assert told.numbers == "Measured on 1,000 held-out records."

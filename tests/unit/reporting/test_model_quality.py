@@ -1,9 +1,10 @@
 """The sentence about a model's quality, worked out by hand from the counts and metrics below."""
 
-import pytest
 from scenes import COUNTS, SCHEMA
 
 from fabric_fl.aggregation.millionths import CAP
+from fabric_fl.analyses.report import Report
+from fabric_fl.analyses.text.headline import prediction_headline
 from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema, YesNo
 from fabric_fl.reporting.model_quality import baseline_metrics, decimals, outcome
@@ -20,18 +21,9 @@ def told(settled, data=DATA, loss="binary_crossentropy") -> str:
     return outcome(loss, data, settled).sentence
 
 
-def test_accuracy_is_stated_per_100_records_beside_the_majority_class():
-    assert told({1: measured(0.62, 0.7), 2: measured(0.857, 0.4)}) == (
-        "The global model is right for 86 of 100 records; always answering “no” is right for 71."
-    )
-
-
-def test_small_difference_on_few_records_is_called_undetectable():
-    # two standard errors of 0.76 on 42 records are 0.13, and on 10,000 0.009
-    assert told({1: measured(0.76, 0.5)}).endswith("On 42 records, accuracy cannot distinguish the two.")
-    assert told({1: measured(0.76, 0.5, 10_000)}) == (
-        "The global model is right for 76.0 of 100 records; always answering “no” is right for 71.0."
-    )
+def test_accuracy_is_stated_per_100_records_without_a_baseline_from_other_records():
+    assert told({1: measured(0.62, 0.7), 2: measured(0.857, 0.4)}) == "The global model is right for 86 of 100 records."
+    assert told({1: measured(0.76, 0.5, 10_000)}) == "The global model is right for 76.0 of 100 records."
 
 
 def test_the_best_model_is_the_first_with_the_lowest_loss():
@@ -43,12 +35,9 @@ def test_the_best_model_is_the_first_with_the_lowest_loss():
     assert summary.sentence.startswith("The global model is right for 80 of 100 records")  # it is the one to use
 
 
-def test_the_simplest_guess_follows_from_the_counts():
-    guess = baseline_metrics("binary_crossentropy", DataSpec.from_text(DATA))
-
-    assert guess["accuracy"] == 0.71
-    assert guess["loss"] == pytest.approx(0.6022, abs=1e-4)  # -(0.71 ln 0.71 + 0.29 ln 0.29)
-    assert baseline_metrics("binary_crossentropy", None) == {"auc": 0.5}
+def test_only_the_auc_of_a_constant_is_the_same_on_all_records():
+    assert baseline_metrics("binary_crossentropy") == {"auc": 0.5}
+    assert baseline_metrics("mean_squared_error") == {}
 
 
 def test_regression_error_is_stated_in_the_outcomes_unit():
@@ -60,8 +49,10 @@ def test_regression_error_is_stated_in_the_outcomes_unit():
     terms = DataSpec(schema, {"weight": (0, *counts), "first_child": (0, 100, 100)}, "births-data")
     loss = {"loss": 250_000, "num_examples": 30 * 10**6}
 
-    assert told({1: loss}, terms.to_text(), "mean_squared_error") == (
-        "The global model is typically off by 500 g; always giving the average would be off by 1,000 g."
+    assert told({1: loss}, terms.to_text(), "mean_squared_error") == "The global model is typically off by 500 g."
+    benefit = Report("", (), (), ({},), {"records": 100.0, "common": 25.0, "guess": 64.0, "right_common": 0.0})
+    assert prediction_headline(terms, outcome("mean_squared_error", terms.to_text(), {1: loss}), benefit).sentence == (
+        "The model is typically off by 500 g; always giving each organisation's average is off by 800 g."
     )
     assert told({1: {"loss": -250_000}}, terms.to_text(), "own") == "The global model's loss is -0.250."
 

@@ -165,7 +165,7 @@ def test_participant_names_are_not_formulas_in_spreadsheets(pages):
     assert (rows[0]["organisation"], rows[0]["score"], rows[0]["paid"]) == (ORG1, "0.005000", "94")
 
     book = python_calamine.load_workbook(io.BytesIO(pages.get(f"/tasks/{TASK}/pay.xlsx").body))
-    _, *cells = book.get_sheet_by_index(0).to_python()
+    _, *cells = book.get_sheet_by_index(0, load_merged_cells=False).to_python()
     assert [row[2] for row in cells if row[1] == ORG2] == [
         row["name"][1:] for row in rows if row["organisation"] == ORG2
     ]
@@ -321,7 +321,9 @@ def test_task_page_begins_with_its_result(hospitals):
     text = read(hospitals, "/tasks/heart")
 
     assert "Predicts death from age, sex, systolic pressure and diabetes." in text
-    assert "The model is right for 86 in 100 records; always saying “no” is right for 71." in text
+    for shown in text, read(hospitals, "/tasks/heart/report"):
+        assert "The global model is right for 86 of 100 records. This does not show that the model is useful" in shown
+        assert "simplest guess" not in shown
     assert "Model 40 is far worse on the held-out records of Lakeview Medical Centre" in text
     assert text.index("right for 86") < text.index("fabric-fl models predict heart") < text.index("Round 39")
 

@@ -44,6 +44,7 @@ def test_a_task_file_without_answers_runs_with_a_warning_for_each_question(tmp_p
     ]
     assert notes(tmp_path, "{kind: logistic}") == ["Was everyone observed for the same length of time"]
     assert notes(tmp_path, COX, "design: {first-day: true, competing-events: true}") == []
+    assert notes(tmp_path, "{kind: logistic, columns: [days]}", "design: {same-length: true}") == []
 
 
 @pytest.mark.parametrize(
@@ -51,7 +52,6 @@ def test_a_task_file_without_answers_runs_with_a_warning_for_each_question(tmp_p
     [
         (COX, "about: transplant, design: {first-day: false}", "people who got transplant later had to survive until"),
         ("{kind: logistic}", "design: {same-length: false}", "Ask how soon it occurs"),
-        ("{kind: logistic, columns: [days]}", "design: {same-length: true}", "“days” is the time of observation"),
         (COX, "design: {firstday: true}", "firstday"),
         ("{kind: numpy-mlp}", "impossible: {sex: male}", "cannot exclude people"),
     ],

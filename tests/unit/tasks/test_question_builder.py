@@ -415,3 +415,37 @@ def test_randomisation_answer_is_cleared_when_the_exposure_becomes_the_outcome()
     said, form = QuestionForm(OFTEN, "relapse", "therapy", trial="yes"), {"about": "therapy", "trial": "yes"}
     assert said.with_form(form | {"target": "death"}, said).trial == "yes"
     assert said.with_form(form | {"target": "therapy"}, said).trial == ""
+
+
+def loans(name):
+    """Return loans with a column of this name, which is no follow-up time."""
+    for number in range(120):
+        default = "yes" if number % 3 == 0 else "no"
+        yield {"Debt": 5 + 11 * number % 60, "Rate": 2 + number % 7, name: 1 + 7 * number % 40, "Default": default}
+
+
+@pytest.mark.parametrize("name", ["tenure", "duration", "months", "years"])
+def test_a_column_that_is_guessed_to_be_the_follow_up_time_can_be_used(table, name):
+    path, said = table(loans(name)), QuestionForm(kind=ALONG)
+    guessed = next(each for each in understand(path, said).columns if each.line.name == name)
+    assert (guessed.is_used, guessed.is_fixed) == (False, False)
+    assert guessed.why.startswith("It may be the follow-up time.")
+
+    seen = answered(path, said, columns="1", **{"use:Debt": "1", f"use:{name}": "1"})
+    assert seen.model == {"kind": "logistic", "columns": ["Debt", name]}
+
+
+def test_a_guessed_follow_up_time_can_be_the_exposure(table):
+    seen = answered(table(loans("tenure")), QuestionForm(kind=OFTEN, about="tenure", trial="no"))
+
+    assert (seen.plan.about, seen.model["columns"]) == ("tenure", ["Debt", "Rate", "tenure"])
+
+
+def test_each_column_that_cannot_be_deselected_says_why(table):
+    seen = understand(table(records()), QuestionForm())
+
+    assert {each.line.name: each.why.partition(".")[0] for each in seen.columns if each.is_fixed} == {
+        "Relapse": "Always used: it is the outcome",
+        "Therapy": "Always used: the question is about it",
+        "time until then": "Always used: it is the follow-up time",
+    }

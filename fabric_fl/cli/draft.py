@@ -47,7 +47,7 @@ _MIN_MASKED_TRAINERS = 3  # With two, each could subtract its own update from th
 @click.option(
     "--population",
     metavar="NAME",
-    help="A name for the patients, such as 'Heart failure'. If they are also in an earlier question, use its name.",
+    help="A name for the population, such as 'Heart failure'. If it is also in an earlier question, use its name.",
 )
 @click.option(
     "--trainer", "trainers", multiple=True, metavar="NAME", help="A trainer's registered name; repeat it for each."

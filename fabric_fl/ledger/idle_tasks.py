@@ -82,7 +82,7 @@ def _standstill_remedy(wait: Standstill) -> str:
     if type(wait) is Standstill:
         return f"{IF_SUSPENDED}."
     if wait.what == "patients":
-        return "An organisation whose table has new patients starts its job again."
+        return "An organisation whose table has new records starts its job again."
     return "Its creator can continue it in a new task, or cancel it: `fabric-fl todo` shows how."
 
 

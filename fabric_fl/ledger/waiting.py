@@ -41,7 +41,7 @@ _WORDS = {
     "decision": "vote on the round",
     "scores": "publish scores",
     "settlement": "settle the payments",
-    "patients": "have new patients",
+    "patients": "have new records",
 }
 _STILL_NEEDED = ("", "a third organisation is", "two more organisations are", "three organisations are")
 
@@ -127,9 +127,9 @@ class NewPatients(Standstill):
     @property
     def sentence(self) -> Sentence:
         """The status text after the task's name: which organisations have new patients, and how many more must."""
-        patients = f"{in_words(self.least)} new patients"
+        records = f"records of at least {in_words(self.least)} new people"
         have = "has" if len(self.renewed) == 1 else "have"
-        known = all_of(self.renewed) + f" {have} {patients}" if self.renewed else f"nobody has {patients} yet"
+        known = all_of(self.renewed) + f" {have} {records}" if self.renewed else f"nobody has {records} yet"
         left = _STILL_NEEDED[MIN_RENEWED - len(self.renewed)]
         return joined("", ("waits: ", known, f", and {left} needed. Until then {self.last} is the newest table"))
 

@@ -69,6 +69,7 @@ class Verdict:
         exists: Whether an identical task is already on the ledger.
         code: The error code; "" if the task is accepted.
         notices: The notices that the SDK and the command line would print on creating it.
+        task: The task that the contract would create, with its defaults; None if it would reject it.
     """
 
     accepted: bool
@@ -77,6 +78,7 @@ class Verdict:
     message: str = ""
     remedy: str = ""
     notices: tuple[str, ...] = ()
+    task: Task | None = None
 
 
 def draft_from_form(
@@ -259,7 +261,7 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
         *unmasked_notices(spec, in_form=True),
         privacy_sentences(ledger, task),
     )
-    return Verdict(True, existing is not None, notices=tuple(filter(None, notes)))
+    return Verdict(True, existing is not None, notices=tuple(filter(None, notes)), task=task)
 
 
 def to_zip(draft: TaskDraft) -> bytes:

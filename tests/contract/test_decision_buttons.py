@@ -6,13 +6,14 @@ from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
-from contract_scenario import ORG1, ORG2, ORG3, ORG4, TASK
+from contract_scenario import ORG1, ORG2, ORG3, ORG4, TASK, caller
 from market_scenario import Market
 from mirrored import RecordedLedger
-from served_pages import ATTRIBUTES, ServedPages
+from served_pages import ATTRIBUTES, Client, ServedPages
 
 from fabric_fl.aggregation import write
 from fabric_fl.learning import describe_mlp
+from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.status import Action
 from fabric_fl.reporting.actions import duty_of
 from fabric_fl.web.views.actions import DECISIONS
@@ -129,7 +130,7 @@ def test_a_vote_for_new_tokens_can_be_withdrawn_and_opposed(pages, market):
 
     person.press("/decide/issue", agree)
     (withdraw,) = person.decisions("/tokens")
-    assert "Issue 7 tokens to Org2MSP: for it is still Org1MSP." in person.press(*withdraw)
+    assert "Issue 7 tokens to Org2MSP: your vote is withdrawn. Still for it: Org1MSP." in person.press(*withdraw)
 
     assert "you are against it" in person.press("/decide/issue", refuse)
     assert "/decide/issue" not in dict(person.decisions("/todo"))
@@ -303,3 +304,37 @@ def test_task_page_has_buttons_to_cancel_elect_validators_and_continue(tmp_path)
         told = person.press("/decide/cancel", forms["/decide/cancel"])
         assert "Org1MSP asked to end t1: it ends with round 1." in told
         assert "/decide/cancel" not in dict(person.decisions(f"/tasks/{TASK}"))
+
+
+def test_a_vote_that_cannot_be_undone_says_so_and_asks_again(market, tmp_path):
+    market.call(ORG1, "consortium:Vote", {"request_id": "shut", "kind": "close", "subject": "consortium"})
+    market.call(ORG2, "consortium:Vote", {"request_id": "shut", "kind": "close", "subject": "consortium"})
+    with ServedPages(market.ledger, tmp_path, VOTER, signs=True) as pages:
+        person = Visitor(pages)
+        page = pages.get("/todo", **person.cookie).text
+        asking = re.findall(r'<details class="confirm">(.*?)</details>', page, re.DOTALL)
+        forms = [form for part in asking for form in Forms(part).found]
+
+        assert all("This cannot be undone. Are you sure?" in part for part in asking)
+        assert sorted(sent.get("kind", address) for address, sent in forms) == [
+            *("/decide/cancel", "/decide/issue", "/decide/vote_on_order", "close")
+        ]
+        assert not any("against" in sent for _, sent in forms)
+        assert "is closed" not in person.read("/members").said
+
+        # A script sends only the fields that it always sent.
+        motion = {"kind": "close", "subject": "consortium", "form_token": forms[0][1]["form_token"]}
+        assert "carried" in person.press("/decide/vote", motion)
+        assert "The consortium is closed: members work as before" in person.read("/members").said
+
+
+def test_tokens_that_cannot_get_a_majority_are_listed_as_refused(pages, market):
+    def listed():
+        pages.follow()
+        return " ".join(Forms(pages.get("/tokens").text).said.split()).replace(" ,", ",")
+
+    FLLedger(Client(market.ledger.contract(caller(ORG2))), patience=0).oppose_issue("more")
+    assert "New tokens that are voted on 7 for Org2MSP, wanted by Org1MSP, refused by Org2MSP Prices" in listed()
+    FLLedger(Client(market.ledger.contract(caller(ORG3))), patience=0).oppose_issue("more")
+    assert "New tokens that were refused 7 for Org2MSP, wanted by Org1MSP, refused by Org2MSP, Org3MSP" in listed()
+    assert "voted on" not in listed()

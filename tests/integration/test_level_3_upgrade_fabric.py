@@ -69,7 +69,7 @@ def test_open_votes_an_offer_and_a_task_outlast_the_upgrade(companies: Companies
         shutil.rmtree(company.machine.folder / "lib")
         company.shell("fabric-fl network upgrade")
 
-    assert "for it is still nobody" in run(org1, "consortium retract mistake")
+    assert "Nobody is for it now" in run(org1, "consortium retract mistake")
     assert "not issued yet" in run(org2, "tokens issue Org2MSP 90000 --request-id mistake")
     assert "issued to" in run(org3, "tokens issue Org2MSP 900 --request-id open")
     companies.carry_out("Closing the consortium")

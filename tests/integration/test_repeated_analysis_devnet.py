@@ -144,7 +144,8 @@ def test_a_quarterly_analysis_never_reveals_a_small_group_by_differencing(hospit
     assert hospitals.command("task", "next", "shock", "shock-2").exit_code == 0
     hospitals.take_part("shock-2", until=lambda: all("newest table" in "".join(hospitals.told[who]) for who in FIRST))
     waits = (
-        "City Hospital (Org1MSP) and St. Anna (Org2MSP) have ten new patients, and a third organisation is needed. "
+        "City Hospital (Org1MSP) and St. Anna (Org2MSP) have records of at least ten new people, and a third "
+        "organisation is needed. "
         "Until then shock is the newest table."
     )
     assert f"It waits: {waits}" in hospitals.command("task", "show", "shock-2").output

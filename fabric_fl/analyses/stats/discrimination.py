@@ -58,7 +58,7 @@ class ValidationResult:
     @property
     def sentence(self) -> str:
         """Return in words how well the model ranked the patients, and its predicted and observed risk."""
-        text = f"Of 100 pairs of your patients the model ranks {self.pairs:.0f} correctly."
+        text = f"Of 100 pairs of your records the model ranks {self.pairs:.0f} correctly."
         if self.said is None:
             return text
         return f"{text} It said {self.said:.0f} of 100, and {self.observed:.0f} had it."
@@ -97,7 +97,7 @@ def validate_scores(scores: Float64, yes: Mask, time: Float64 | None = None) -> 
                 f"{count} of {records:,} records with all values say {word}, "
                 f"and a check takes {MIN_CASES} of each answer",
                 code="FL-CHECK-FEW",
-                remedy="Take a longer time or more patients. Were only the cases exported?",
+                remedy="Take a longer time or more records. Were only the cases exported?",
             )
     if time is None:
         return ValidationResult(records, cases, 100 * roc_auc(scores, yes), 100 * float(np.mean(scores)))

@@ -86,10 +86,10 @@ def check_periods(table: Table, time: str) -> None:
     is_same = observed.people[earlier] == observed.people[later]
     problems = {
         f"{time} is not after {table.schema.start}": np.flatnonzero(observed.stop <= observed.start),
-        "the period overlaps an earlier one of the same patient": later[
+        "the period overlaps an earlier one of the same person": later[
             is_same & (observed.start[later] < observed.stop[earlier])
         ],
-        f"the period follows one in which the patient had {table.schema.target}": later[
+        f"the period follows one in which the person had {table.schema.target}": later[
             is_same & observed.event[earlier]
         ],
     }
@@ -101,7 +101,7 @@ def check_periods(table: Table, time: str) -> None:
             )
             raise StudyError(
                 f"{problem} in {where}",
-                remedy="Correct your table: a patient's rows must follow one another, and only the last one can "
+                remedy="Correct your table: a person's rows must follow one another, and only the last one can "
                 "have the event. Nothing has been sent.",
             )
 

@@ -225,7 +225,7 @@ class WeightedCurves(GroupedSurvival):
     def _notes(self, known: Known, findings: Findings, test: Wald | None) -> Iterator[str]:
         """Yield the survival table's footnotes: the log-rank test, what the cells mean, or why there are no curves."""
         if test is not None:
-            name = "robust score test by patient" if findings.is_robust else "log-rank"
+            name = "robust score test by individual" if findings.is_robust else "log-rank"
             result = f"χ²({test.freedom}) = {test.chi_squared:.2f}, {equals_p(test.p)}"
             yield f"Do the groups differ ({name}, within organisations)? {result}."
         event, least = event_of(self.target.name), self.terms.schema.least

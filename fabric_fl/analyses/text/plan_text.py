@@ -96,7 +96,7 @@ def _all_plan_clauses(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
 
 def _population_clause(plan: Plan) -> Iterator[str]:
     if plan.population is not None:
-        yield f"the patients are: {plan.population.name}"
+        yield f"the population is: {plan.population.name}"
 
 
 def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:

@@ -15,7 +15,7 @@ SIGNING_NOTICE = (
     "cannot be removed, even if the result is bad."
 )
 """Shown to an approver before a validation result is published on the ledger."""
-UNCHECKED = "No other organisation has tested this model on its own patients yet."
+UNCHECKED = "No other organisation has tested this model on its own records yet."
 
 
 def checked_by_others(task: Task, model: str, validations: Iterable[Validation]) -> str:

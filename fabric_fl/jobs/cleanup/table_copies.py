@@ -31,13 +31,13 @@ class Erasure(NamedTuple):
     unsearchable: tuple[str, ...]
 
     def __str__(self) -> str:
-        sentences = [f"The patient is deleted from what is kept of {listed(self.found)}."] if self.found else []
+        sentences = [f"The person is deleted from what is kept of {listed(self.found)}."] if self.found else []
         if self.unsearchable:
             sentences.append(
-                f"The records of {listed(self.unsearchable)} cannot be searched, because patient numbers are missing. "
+                f"The records of {listed(self.unsearchable)} cannot be searched, because their IDs are missing. "
                 "So any stored copy of them is deleted as a whole. Keyed hashes of their values remain."
             )
-        outcome = " ".join(sentences) or "No stored analysis has a patient with this number."
+        outcome = " ".join(sentences) or "No stored analysis has a person with this number."
         return (
             f"{outcome} Your own files, tables added in the web interface, and backups were not searched. This acts on "
             "this folder only: repeat it in any separate folder of a job."
@@ -65,7 +65,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Erasure:
     """
     if is_rounded(name):
         message = f"{name} is a number that a spreadsheet has rounded"
-        raise DataError(message, code="FL-DATA-INVALID", remedy="Give the patient's number with all its digits.")
+        raise DataError(message, code="FL-DATA-INVALID", remedy="Give the person's number with all its digits.")
     patients = stored_patients(private, possible_fingerprints(name)) or [fingerprint(name)]
     is_running = partial(_is_task_running, ledger)
     histories = [DifferencingGuard(private, history) for history in (TOTALS, METRICS)]

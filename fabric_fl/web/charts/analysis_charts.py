@@ -297,7 +297,7 @@ class _Groups:
 
     def _group_label(self, group: Group | Curve) -> str:
         if not group.level and group.number is None:
-            return "All patients"
+            return "All records"
         if not self.findings.about:
             return capitalised(group.level)
         column = self.analysis.terms.schema.column(self.findings.about)
@@ -368,7 +368,7 @@ def _few_points_note(curves: Curves, least: int) -> str:
         return ""
     return (
         f"Risks are published for only {in_words(points)} time{'s' * (points != 1)}, and straight lines join them. "
-        f"To protect patients, each further time needs at least {in_words(least)} more events in every group. The "
+        f"To protect individuals, each further time needs at least {in_words(least)} more events in every group. The "
         "curves end when these run out, or when too few organisations still observe every group."
     )
 

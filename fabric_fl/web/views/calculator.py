@@ -33,7 +33,7 @@ from fl_chaincode.records import Model, Task
 
 @dataclass(frozen=True)
 class RiskCalculator:
-    """A calculator for use on a hospital ward, with its provenance and warnings.
+    """A calculator for one record at a time, with its provenance and warnings.
 
     Attributes:
         it: The calculator.
@@ -45,7 +45,7 @@ class RiskCalculator:
         warnings: Sentences saying that the result was withdrawn or replaced, or has learnt from data that were revoked.
     """
 
-    CAUTION: ClassVar = "It is not a medical device. Use it to inform a discussion, not to make a decision."
+    CAUTION: ClassVar = "It is not a certified product. Use it to inform a discussion, not to make a decision."
 
     it: Calculator
     task: str

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
 
 from starlette.requests import Request
@@ -42,6 +42,8 @@ class OurDataPage(Page):
     """The tables on this computer."""
     used: Mapping[str, str]
     """By a table's ID, the task that uses it."""
+    paused: Mapping[str, str]
+    """By a table's ID, the paused task that needs it to resume."""
     drafted: Mapping[str, str]
     """By a table's ID, the unsent question that uses it."""
     may_declare: bool
@@ -82,6 +84,11 @@ def data_routes(
         desired_jobs = [] if jobs is None else jobs.desired_jobs()
         return {table: desired.task for desired in desired_jobs for table in desired.tables}
 
+    def paused() -> dict[str, str]:
+        """Return, by table ID, the paused task that needs each table to resume."""
+        paused_jobs = {} if jobs is None else jobs.paused_jobs()
+        return {table: task for task, job in paused_jobs.items() for table in job.tables}
+
     def drafted() -> dict[str, str]:
         """Return, by table ID, the unsent question that uses each table."""
         return (
@@ -112,6 +119,7 @@ def data_routes(
         return OurDataPage(
             tables=tables(),
             used=used(),
+            paused=paused(),
             drafted=drafted(),
             may_declare=files is not None and organisation.signs and APPROVER in request_roles(request),
             may_manage=DATA_MANAGER in request_roles(request),
@@ -142,11 +150,14 @@ def data_routes(
     def forget(own: Organisation, form: FormFields) -> ActionResult[None]:
         if own.private is None:
             raise FabricFLError(
-                "this web interface has no private folder", remedy="`fabric-fl data forget NAME` erases the patient."
+                "this web interface has no private folder", remedy="`fabric-fl data forget NAME` erases the person."
             )
         return actions.forget_patient(own.connected.ledger, own.private, form.text("name"))
 
-    page = pages.route("/data", answer, local_key=lambda _: (tables(), *used().items(), *drafted().items()))
+    def local_key(_: Request) -> Hashable:
+        return tables(), *(tuple(tasks.items()) for tasks in (used(), paused(), drafted()))
+
+    page = pages.route("/data", answer, local_key)
     # Users with only the role `READER` may see the consortium's results, but not this page.
     staff_roles = tuple(role for role in ROLES if role != READER)
     routes = [

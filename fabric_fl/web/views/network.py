@@ -7,8 +7,11 @@ from dataclasses import dataclass
 from starlette.requests import Request
 from starlette.routing import Route
 
+from fabric_fl.jobs.supervisor import JobStore
+from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.actions import Button, retraction
+from fabric_fl.reporting.nextstep import opponents_of
 from fabric_fl.reporting.purpose import PurposeReport, purpose_report
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages
@@ -48,6 +51,10 @@ class TokensPage(Page):
 
     it: queries.Market
     """Balances, prices, orders and offers."""
+    opponents: dict[str, tuple[str, ...]]
+    """The organisations that have voted against each request for new tokens, by its ID."""
+    refused: frozenset[str]
+    """The IDs of the requests that so many members oppose that the rest are no majority."""
     retractions: dict[str, tuple[str, tuple[Button, ...]]]
     """The command and the button that withdraw each of your votes for new tokens, by the request's ID."""
 
@@ -62,28 +69,43 @@ class PurposePage(Page):
     """Its tasks, declarations and privacy budgets."""
 
 
-def network_routes(service: Service, pages: Pages) -> list[Route]:
+def network_routes(service: Service, pages: Pages, jobs: JobStore | None = None) -> list[Route]:
     """Return the routes /network, /todo, /tokens and /purposes/PURPOSE."""
     caller = service.caller
 
-    def overview(snapshot: Snapshot, _: Request) -> Page:
-        it = queries.overview(snapshot, caller, service.following, service.findings)
-        return OverviewPage(it=it, steps=queries.steps(snapshot, caller))
+    def paused(_: Request) -> tuple[str, ...]:
+        return () if jobs is None else tuple(jobs.paused_jobs())
 
-    def todo(snapshot: Snapshot, _: Request) -> Page:
-        return TodoPage(it=queries.duties(snapshot, caller), steps=queries.steps(snapshot, caller))
+    def overview(snapshot: Snapshot, request: Request) -> Page:
+        it = queries.overview(snapshot, caller, service.following, service.findings)
+        return OverviewPage(it=it, steps=queries.steps(snapshot, caller, paused(request)))
+
+    def todo(snapshot: Snapshot, request: Request) -> Page:
+        return TodoPage(it=queries.duties(snapshot, caller), steps=queries.steps(snapshot, caller, paused(request)))
 
     def tokens(snapshot: Snapshot, _: Request) -> Page:
         it = queries.market(snapshot)
         own = (issue["request_id"] for issue in it.issues if caller.msp_id in issue["votes"])
-        return TokensPage(it=it, retractions={request: retraction(request) for request in own})
+        ledger = mirrored_ledger(snapshot)
+        opponents = {issue["request_id"]: opponents_of(ledger, issue["request_id"]) for issue in it.issues}
+        return TokensPage(
+            it=it,
+            opponents=opponents,
+            refused=frozenset(request for request, against in opponents.items() if _is_refused(ledger, against)),
+            retractions={request: retraction(request) for request in own},
+        )
 
     def purpose(snapshot: Snapshot, request: Request) -> Page:
         return PurposePage(it=purpose_report(mirrored_ledger(snapshot, caller), request.path_params["purpose"]))
 
     return [
-        pages.route("/network", overview),
-        pages.route("/todo", todo),
+        pages.route("/network", overview, paused),
+        pages.route("/todo", todo, paused),
         pages.route("/tokens", tokens),
         pages.route("/purposes/{purpose}", purpose),
     ]
+
+
+def _is_refused(ledger: FLLedger, opponents: tuple[str, ...]) -> bool:
+    members = ledger.consortium()
+    return not members.is_majority(each for each in members.organisations if each not in opponents)

@@ -101,7 +101,7 @@ def cox(table, *, design, counts=None):
         (
             lambda: patients(lambda frame: frame.days % 3 == 0, "group: {name: patient}\n"),
             "several-rows",
-            "200 patients have several rows. Are these successive periods, or parallel observations, such as two eyes?",
+            "200 people have several rows. Are these successive periods, or parallel observations, such as two eyes?",
             "parallel",
             "periods",
         ),

@@ -38,8 +38,7 @@ def test_validation_result_has_a_sentence_and_rounded_values_to_sign():
     yes = np.arange(104) < 28
     made = validate_scores(np.where(yes, 0.5, 0.25), yes)
     assert (
-        made.sentence
-        == "Of 100 pairs of your patients the model ranks 100 correctly. It said 32 of 100, and 27 had it."
+        made.sentence == "Of 100 pairs of your records the model ranks 100 correctly. It said 32 of 100, and 27 had it."
     )
     assert made.signed == {"records": 100, "cases": 28, "pairs": 100, "said": 30, "seen": 25}
 
@@ -47,7 +46,7 @@ def test_validation_result_has_a_sentence_and_rounded_values_to_sign():
 def test_survival_validation_has_no_predicted_or_observed_rate():
     yes = np.arange(40) % 2 == 0
     made = validate_scores(np.arange(40.0), yes, 40 - np.arange(40.0))
-    assert made.sentence == "Of 100 pairs of your patients the model ranks 100 correctly."
+    assert made.sentence == "Of 100 pairs of your records the model ranks 100 correctly."
     assert made.signed == {"records": 40, "cases": 20, "pairs": 100, "said": None, "seen": None}
 
 

@@ -177,10 +177,10 @@ def test_strict_trees_warn_if_a_group_can_be_one_patient(text, version, warns, t
     hospital = Organisation(tmp_path, text)
     task = hospital.task("visits", "trees", strict=True, trees=1, v=version)
     notices = hospital.trainer(visits(12, 8))._selected_records(task).notices
-    assert any("can be one patient's" in sentence for sentence in notices) == warns
+    assert any("can be one person's" in sentence for sentence in notices) == warns
 
 
-@pytest.mark.parametrize(("version", "size"), [(1, "4"), (2, "4 patients")])
+@pytest.mark.parametrize(("version", "size"), [(1, "4"), (2, "4 individuals")])
 def test_the_methods_say_if_the_groups_count_patients(version, size):
     analysis = analysis_of("trees", {"strict": True, "v": version}, DataSpec(schema(OF_PATIENTS)))
     assert f"fixed groups of at least {size} in all histograms" in " ".join(analysis.methods(None))

@@ -113,7 +113,7 @@ def test_cutting_each_patients_time_into_two_periods_changes_nothing():
 def test_periods_that_overlap_are_rejected_with_their_row():
     frames = list(map(in_periods, hospitals()))
     frames[0].loc[200, "start"] = 0
-    with pytest.raises(StudyError, match="overlaps an earlier one of the same patient in row 201"):
+    with pytest.raises(StudyError, match="overlaps an earlier one of the same person in row 201"):
         analysed("cox", frames, PERIODS, time="days", columns=["therapy"])
 
 

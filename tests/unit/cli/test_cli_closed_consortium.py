@@ -29,7 +29,7 @@ def test_a_mistaken_vote_for_tokens_is_withdrawn_with_the_command_that_the_confl
 
     said = call("consortium", "retract", "grant").stdout
 
-    assert said == "Issue 90000 tokens to Hospital 2 (Org2MSP): for it is still nobody.\n"
+    assert said == "Issue 90000 tokens to Hospital 2 (Org2MSP): your vote is withdrawn. Nobody is for it now.\n"
     assert not [number for number in (1, 2, 3) if "90000" in call("todo", organisation=number).stdout]
     assert "not issued yet" in call(*MISTAKE, organisation=2).stdout
 

@@ -83,7 +83,7 @@ def test_newcomer_tries_the_model_requests_to_join_and_becomes_a_member(
     assert "St Mary invites St. Lukas" in ask("GET")[1]
 
     said = ask("PUT", "/try?name=ours.csv", patients(9).to_csv(index=False).encode())[1]
-    assert said.startswith("Of 100 pairs of your patients the model ranks ")
+    assert said.startswith("Of 100 pairs of your records the model ranks ")
     assert said.endswith("Nothing has been sent.")
 
     assert ask("POST", "/ask", urllib.parse.urlencode({"name": "St. Lukas", "contact": "Eva"}))[0] == 303

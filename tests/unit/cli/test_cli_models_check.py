@@ -26,7 +26,7 @@ def file(chain, clients, organisations, tmp_path, logistic):
 @pytest.mark.parametrize("organisations", [("Org1MSP", "Org2MSP", "Org3MSP", "Org4MSP")])
 def test_models_check_signs_a_result_once_and_all_members_can_read_it(call, clients, file):
     first = call("models", "check", "diabetes", "--data", file, organisation=4).stdout
-    assert "Of 100 pairs of your patients the model ranks" in first
+    assert "Of 100 pairs of your records the model ranks" in first
     assert "Nothing has been sent." in first
     assert clients["Org1MSP"].validations("diabetes") == ()
     for _ in range(2):
@@ -41,13 +41,13 @@ def test_models_check_signs_a_result_once_and_all_members_can_read_it(call, clie
 
 def test_check_by_a_trainer_does_not_count_as_independent(call, file):
     signed = call("models", "check", "diabetes", "--data", file, "--sign").stdout
-    assert "No other organisation has tested this model on its own patients yet." in signed
+    assert "No other organisation has tested this model on its own records yet." in signed
     assert "You have trained this model, so this does not count as an independent check." in signed
 
 
 def test_calculator_and_report_are_written_as_html_files(call, file, tmp_path):
     written = call("models", "calculator", "diabetes", "--out", tmp_path / "ward.html").stdout
-    assert "No other organisation has tested this model on its own patients yet." in written
+    assert "No other organisation has tested this model on its own records yet." in written
     assert "How likely is diabetes?" in (tmp_path / "ward.html").read_text()
     call("report", "diabetes", "--out", tmp_path / "report.html")
     digits = call("results", "diabetes", "--format", "csv").stdout

@@ -101,7 +101,7 @@ def test_corrected_values_wait_until_ten_patients_have_new_ones(hospital, caplog
     table.loc[5, "age"] += 1
     assert len(hospital.send(table, hospital.task("second"), corrections="wait")) == 60
     assert told(caplog) == [
-        "1 corrected value waits until ten patients have new ones in a column. The earlier one counts meanwhile."
+        "1 corrected value waits until ten people have new ones in a column. The earlier one counts meanwhile."
     ]
     table.loc[10:20, "age"] += 1
     assert len(hospital.send(table, hospital.task("third"), corrections="wait")) == 60
@@ -214,7 +214,7 @@ def test_data_forget_erases_a_patient_only_when_the_analysis_has_ended(call, cli
 
     ledger.cancel_task("heart")
     ledger.abort("heart", 1)
-    assert call("data", "forget", "P7").stdout.startswith("The patient is deleted from what is kept of heart. Your")
+    assert call("data", "forget", "P7").stdout.startswith("The person is deleted from what is kept of heart. Your")
     assert len(DifferencingGuard(hospital.private).copy()) == 59
 
 

@@ -39,7 +39,7 @@ def test_unique_patients_cause_a_warning_before_joining(tmp_path, caplog):
     study = hospital.task("risk", "logistic", columns=["age", *MARKS])
     hospital.trainer(people())._records(study)
     assert warning_texts(caplog) == [
-        "2 of your patients are unique in their combination of smoker, diabetes and dialysis. "
+        "2 people in your table are unique in their combination of smoker, diabetes and dialysis. "
         "A reader of the ledger can find that out, and perhaps their age."
     ]
 
@@ -48,7 +48,7 @@ def test_uniqueness_warning_counts_a_patient_with_two_records_once(tmp_path, cap
     hospital, table = Organisation(tmp_path, SCHEMA), people()
     table = pd.concat([table, table[7:8]])
     hospital.trainer(table)._records(hospital.task("risk", "logistic", columns=["age", *MARKS]))
-    assert "2 of your patients are unique" in caplog.text
+    assert "2 people in your table are unique" in caplog.text
 
 
 def test_rule_against_unique_patients_rejects_such_an_analysis(tmp_path):
@@ -97,6 +97,7 @@ def test_rare_values_among_new_patients_cause_a_warning(tmp_path, caplog):
     caplog.clear()
     hospital.send(table, hospital.task("autumn", "logistic", columns=["age", "smoker"]))
     assert warning_texts(caplog)[-1] == (
-        "Only one or two of your 15 new patients have smoker: yes. Comparing this analysis with spring can reveal "
+        "Only one or two of the 15 new people in your table have smoker: yes. Comparing this analysis with spring "
+        "can reveal "
         "more about them."
     )

@@ -40,7 +40,7 @@ def test_page_and_file_say_who_has_checked_the_model_and_that_it_is_no_medical_d
         text = read(pages, path)
         assert "How likely is diabetes?" in text
         assert CHECKED in text
-        assert "It is not a medical device" in text
+        assert "It is not a certified product" in text
     assert CHECKED in read(pages, "/tasks/risk")
 
 

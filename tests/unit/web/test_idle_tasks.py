@@ -5,6 +5,7 @@ from contract.contract_scenario import ORG1, ORG2, ORG3, TASK, caller
 from mirrored import copy
 from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
+from waiting import wait_for
 
 from fabric_fl.ledger import idle_tasks
 from fabric_fl.ledger.mirror import mirrored_ledger
@@ -69,3 +70,18 @@ def test_the_tasks_page_explains_it_too(tmp_path, monkeypatch, play, said):
 
     assert "has not advanced for 61 s" in page
     assert said in page
+
+
+def test_a_reader_who_looked_early_gets_the_notice_too(tmp_path, monkeypatch):
+    idle_s = [1.0]
+    monkeypatch.setattr("fabric_fl.web.queries.todo._idle_seconds", lambda *_: idle_s[0])
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+
+    with ServedPages(in_training().ledger, tmp_path, organisation) as pages:
+        paths = (f"/tasks/{TASK}", "/todo")
+        early = [pages.get(path).text for path in paths]
+        idle_s[0] = 95.0
+        wait_for(lambda: all("has not advanced for 95 s" in pages.get(path).text for path in paths))
+
+    assert not any("has not advanced" in page for page in early)
+    assert all("changed from:body, every 20s" in page for page in early)

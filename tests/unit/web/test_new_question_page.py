@@ -211,7 +211,7 @@ def test_only_its_creator_corrects_a_question_and_the_plan_names_it(organisation
         address = doctor.post("/ask?replaces=therapy-relapse", file=doctor.put(table()).json["id"]).headers["Location"]
         doctor.answer(address)
         review = text(doctor.get(f"{address}/plan"))
-        for clause in ("a correction of the question therapy-relapse", "patients are: Ward 3", "after one year"):
+        for clause in ("a correction of the question therapy-relapse", "population is: Ward 3", "after one year"):
             assert clause in review
         assert "What this correction changes" not in review
         doctor.post(address, at="automatic")

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 from contract.contract_scenario import ORG1, ORG2
-from scenes import SCHEMA, consortium
+from scenes import RUNNING, SCHEMA, consortium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl.cli.support.saved_data_args import reading_in
@@ -335,3 +335,43 @@ def test_a_second_table_is_checked_approved_held_out_and_deleted(tmp_path):
         assert all(taking.jobs.is_table_in_use(table.id) for table in taking.tables.all())
         visitor.post(f"{NOISY}/end", for_good="yes")
         assert taking.tables.all() == []
+
+
+@pytest.mark.parametrize("task", ["stroke", RUNNING], ids=["question", "training"])
+def test_a_paused_task_is_listed_with_its_way_back(tmp_path, task):
+    organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
+    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
+        visitor, jobs, part = Visitor(pages), pages.taking.jobs, f"/tasks/{task}/part"
+        paths = ("/", "/training" if task == RUNNING else "/tasks", "/todo", f"/tasks/{task}")
+        visitor.drop(patients(), task=task)
+        file = pages.taking.choices.of(task).file
+        jobs.begin(task, ["--data", "x"], file=file)
+        assert not any("paused" in visitor.read(path) for path in paths)
+
+        for _ in range(2):
+            assert "Your organisation has paused its part." in visitor.post(f"{part}/end")
+        assert jobs.desired_jobs() == []
+        for path in paths:
+            assert "paused" in visitor.read(path), path
+            assert f'href="{part}">Resume</a>' in visitor.page, path
+        assert f"{task} paused the question has ended" in visitor.read("/data")
+
+        jobs.begin(task, ["--data", "x"], file=file)
+        assert not any("paused" in visitor.read(path) for path in paths)
+        visitor.post(f"{part}/end")
+        visitor.post(f"{part}/end", for_good="yes")
+        assert (jobs.paused_jobs(), pages.taking.tables.all()) == ({}, [])
+
+
+def test_a_pause_ends_with_its_task_or_with_a_job_from_the_command_line(pages):
+    jobs = pages.taking.jobs
+    jobs.begin("heart", [])
+    jobs.pause("heart")
+    with job_lock(pages.taking.settings.private, "heart"):
+        assert "heart" not in jobs.paused_jobs()
+        jobs.stop_paused()  # This would end the test's own process.
+    assert "heart" in jobs.paused_jobs()
+    assert "paused" not in Visitor(pages).read("/tasks/heart")
+
+    pages.taking.forget_ended(pages.service.has_ended)
+    assert "heart" not in jobs.paused_jobs()

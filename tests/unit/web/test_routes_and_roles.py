@@ -77,6 +77,7 @@ ROUTES = {
     "POST /tasks/{task}/check": MANAGER,
     "POST /tasks/{task}/check/file": MANAGER,
     "POST /tasks/{task}/check/sign": APPROVER,
+    "POST /tasks/{task}/predictions": MANAGER | ASKER,
     "GET /start": ADMINISTRATOR,
     "POST /start": ADMINISTRATOR,
     "GET /ask": ASKER,
@@ -160,6 +161,7 @@ TABLES = {
     "POST /tasks/{task}/check/file": (OWN, APART),
     "GET /tasks/{task}/check": (QUESTION, APART),
     "POST /tasks/{task}/check": (QUESTION, APART),
+    "POST /tasks/{task}/predictions": (OWN, APART),
     "POST /data/declare": (UNLESS_DRAFTED, APART),
     "POST /data/delete": (UNLESS_DRAFTED, NOWHERE),
 }

@@ -47,7 +47,7 @@ def follow(visitor, answer):
 def test_approver_signs_the_validation_result_of_a_data_manager(pages):
     manager, approver = Visitor(pages).come_in("Ann", "data manager"), Visitor(pages).come_in("Bo", "approver")
     said = bring(manager, patients(9))
-    assert "Of 100 pairs of your patients the model ranks" in said
+    assert "Of 100 pairs of your records the model ranks" in said
     assert "An approver of your organisation signs it on this page." in said
     assert "Nothing has been sent yet." in said
     assert pages.files.all() == []  # the table has served
@@ -70,7 +70,7 @@ def test_a_table_with_other_headers_and_codes_is_matched_first(pages):
     said = follow(manager, manager.send("/tasks/risk/check", begin="yes", **matched))
     assert "“Status” has 1 and 2. Which one means diabetes?" in said
     said = follow(manager, manager.send("/tasks/risk/check", begin="yes", **matched, **{"yes.diabetes": "2"}))
-    assert "Of 100 pairs of your patients the model ranks" in said
+    assert "Of 100 pairs of your records the model ranks" in said
     assert f"{int(patients(9).diabetes.sum())} of them with the answer yes" in said
     assert pages.files.all() == []
 

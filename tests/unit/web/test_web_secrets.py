@@ -151,7 +151,9 @@ def test_each_table_route_obeys_its_declared_owner_and_reading_process(pages, mo
     carol.send("/tasks/heart/check/file", file=carol.add(TABLE))
     who = doctor if role == "owner" else carol
 
-    for route, (whose, where) in sorted(TABLES.items(), key=lambda row: row[0].endswith(("/end", "delete"))):
+    for route, (whose, where) in sorted(
+        TABLES.items(), key=lambda row: row[0].endswith(("/end", "delete", "/predictions"))
+    ):
         method, path = route.split()
         path = path.format(task="heart" if "/check" in path else "stroke", draft=draft)
         has_body = method == "PUT" or path == "/tasks/new/columns"  # The table itself is sent, not an ID.

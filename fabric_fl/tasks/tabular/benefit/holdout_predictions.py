@@ -25,7 +25,7 @@ from fabric_fl.tasks.tabular.benefit.paired_test import Differences
 Float64 = npt.NDArray[np.float64]
 
 HALF = 0.5
-_GROUP_NOUNS: Mapping[int | None, str] = {0: "patients", 1: "machines", 3: "machines"}
+_GROUP_NOUNS: Mapping[int | None, str] = {0: "people", 1: "machines", 3: "machines"}
 """The noun for what a group column identifies, by `subject_ids.id_header_rank` of its header."""
 
 
@@ -42,7 +42,7 @@ class HoldoutPredictions:
         guess: The trivial baseline's predictions: the mean label of the training records.
         classes: Whether the predictions are class probabilities.
         people: The index of each record's patient, from 0. A record without a known patient has its own index.
-        who: The noun for the units that `people` counts: records, patients, machines or groups.
+        who: The noun for the units that `people` counts: records, people, machines or groups.
     """
 
     truth: Float64

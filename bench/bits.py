@@ -18,7 +18,10 @@ from typing import Any
 import numpy as np
 
 import fabric_fl as fl
+from fabric_fl.blobs import packing
+from fabric_fl.jobs.stores import own_store
 from fabric_fl.sdk.local import LocalNetwork
+from hlf.profile import ConnectionProfile
 
 MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 PACKAGES = ("asyncio", "email", "logging")
@@ -47,8 +50,8 @@ def split() -> tuple[dict[str, Examples], Examples]:
     return {name: [(next(texts[label]), label) for label in own] for name, own in labels.items()}, held_out
 
 
-def run(network: LocalNetwork, bits: int) -> tuple[float, float, float, int]:
-    """Return the held-out loss before and after training, the accuracy after it, and the bytes of an update."""
+def run(network: LocalNetwork, bits: int) -> tuple[float, float, float, int, int]:
+    """Return the held-out loss before and after training, the accuracy, and an update's bytes, stored and sent."""
     import torch
     from transformers import AutoModelForSequenceClassification, AutoTokenizer
 
@@ -85,18 +88,25 @@ def run(network: LocalNetwork, bits: int) -> tuple[float, float, float, int]:
     creator.create_task(task, fl.weights_of(initial), rounds=ROUNDS, scoring={"rule": "none"}, bits=bits, **RUNS[bits])
     result = network.train(task, data, model=build, fit=fit)
     updates = creator.ledger.updates(task, creator.ledger.model(task, ROUNDS).round)
-    return measure(initial)[0], *measure(result.model), max(reveal.size for _, reveal in updates if reveal)
+    reveal = next(reveal for _, reveal in updates if reveal)
+    store = own_store(ConnectionProfile.load(creator.profile).participant)
+    with store.path(reveal.digest, reveal.size).open("rb") as file:
+        shrinks = packing.is_worthwhile(file, reveal.size)
+        file.seek(0)
+        sent = len(packing.pack(file.read(), 0)) if shrinks else reveal.size
+    return measure(initial)[0], *measure(result.model), reveal.size, sent
 
 
 def main() -> int:
     """Print the table, and return 1 if a loss differs by more than 1% from that with 32 bits."""
-    print("| bits | an update | held-out loss before | after | against 32 bits | accuracy |\n|--:|--:|--:|--:|--:|--:|")
+    print("| bits | an update | on the line | held-out loss before | after | against 32 bits | accuracy |")
+    print("|--:" * 7 + "|")
     losses = {}
     with fl.local_network(NAMES) as network:
         for bits in RUNS:
-            before, losses[bits], accuracy, size = run(network, bits)
+            before, losses[bits], accuracy, size, sent = run(network, bits)
             cells = f"{before:.4f} | {losses[bits]:.4f} | {losses[bits] / losses[32] - 1:+.2%} | {accuracy:.1%}"
-            print(f"| {bits} | {size / 1e6:.1f} MB | {cells} |", flush=True)
+            print(f"| {bits} | {size / 1e6:.1f} MB | {sent / 1e6:.1f} MB | {cells} |", flush=True)
     return int(any(abs(loss / losses[32] - 1) > ALLOWED for loss in losses.values()))
 
 

@@ -6,6 +6,7 @@ Each run records the digest of the contract that it tested. When the contract ch
 are of an earlier one: `python tests/compatibility.py --page` writes that.
 
 With --deployment, it runs the units and the images instead, and records that in the same file: `make test-deployment`.
+`--deployment image` runs only the images' contents, which need neither systemd nor Fabric.
 With --docker, it does so with the tests on a real Docker engine: `make test-docker`.
 """
 
@@ -28,12 +29,13 @@ from pathlib import Path
 from typing import Any
 
 ROOT = Path(__file__).parent.parent
-sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("support", "integration")]
+sys.path[:0] = [str(ROOT / "tests" / folder) for folder in ("support", "integration", "deployment")]
 
 from docker_engine import engine_versions, missing_for_docker  # noqa: E402 -- after its directory is known
 from fabric_programs import MISSING  # noqa: E402
 from hosts import missing_for_hosts, remove_abandoned  # noqa: E402
 from images import KEPT_VARIABLE, available_images  # noqa: E402
+from torch_program import torch_image  # noqa: E402
 
 from fabric_fl import __version__  # noqa: E402
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program  # noqa: E402
@@ -47,6 +49,7 @@ SUPPORTED = {
     "Hyperledger Fabric": "2.5 LTS, 3.0 and 3.1",
     "Fabric CA": "1.5",
 }
+_ON_DEVNET = "3.11, 3.13, 3.14 and 3.15"
 _MARKS = ("<!-- compatibility -->\n", "<!-- /compatibility -->")
 DEMO = "demo"
 SUITES = {
@@ -57,10 +60,12 @@ SUITES = {
         ["tests", "--ignore=tests/conformance", "-m", "fabric", "@tests/side_by_side"],
     ),
 }
-DEPLOYMENT = [
-    *("-o", "pythonpath=tests/support tests/integration", "-o", "python_files=*_cases.py"),
-    *("tests/integration/test_year_fabric.py", "tests/deployment", "@tests/side_by_side"),
-]
+_CASES = ("-o", "pythonpath=tests/support tests/integration", "-o", "python_files=*_cases.py")
+DEPLOYMENT = {
+    "deployment": [*_CASES, "tests/integration/test_year_fabric.py", "tests/deployment", "@tests/side_by_side"],
+    "image": [*_CASES, "tests/deployment/contents_cases.py"],
+}
+"""The whole of `make test-deployment`, and its part. Each has its own record."""
 DOCKER_PARTS = ("network", "site", "samples", "image", "restart")
 """The files of tests/containers. Each has its own record, so that it can be repeated alone."""
 
@@ -76,8 +81,8 @@ def main() -> int:
     if sys.argv[1:] == ["--table"]:
         print(table(json.loads(RECORD.read_text())), end="")
         return 0
-    if sys.argv[1:] == ["--deployment"]:
-        return deployment()
+    if sys.argv[1:2] == ["--deployment"]:
+        return deployment(*sys.argv[2:3])
     if sys.argv[1:2] == ["--docker"]:
         return docker(sys.argv[2:] or DOCKER_PARTS)
     if MISSING:
@@ -96,18 +101,24 @@ def main() -> int:
     return write({"runs": dict(sorted({**before, minor: run}.items()))}, checks)
 
 
-def deployment() -> int:
+def deployment(part: str = "deployment") -> int:
     """Run the units under systemd and the images' contents, record that, and return the process's exit code."""
-    if missing := [*missing_for_hosts(), *["Fabric's programs on PATH or in FABRIC_BIN"] * bool(MISSING)]:
+    if part not in DEPLOYMENT:
+        print(f"no part is named {part}; there is only image", file=sys.stderr)
+        return 2
+    is_whole = part == "deployment"
+    fabric = ["Fabric's programs on PATH or in FABRIC_BIN"] if is_whole and MISSING else []
+    if missing := [*missing_for_hosts(with_systemd=is_whole), *fabric]:
         print(f"make test-deployment needs {', '.join(missing)}.", file=sys.stderr)
         return 2
     before = tree()
     remove_abandoned()
     atexit.register(remove_abandoned)
     with available_images() as images, tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-        images.sdk()  # All files of tests need it, and they run side by side.
-        checks = suite("deployment", {KEPT_VARIABLE: str(images.folder)}, DEPLOYMENT, Path(folder) / "report.xml")
-    return write({"deployment": described(before, checks, versions())}, checks)
+        torch_image(images)  # All files of tests need it or its base, and they run side by side.
+        checks = suite(part, {KEPT_VARIABLE: str(images.folder)}, DEPLOYMENT[part], Path(folder) / "report.xml")
+    tested = versions() if is_whole else {"Python": platform.python_version()}
+    return write({part: described(before, checks, tested)}, checks)
 
 
 def docker(parts: Sequence[str]) -> int:
@@ -237,9 +248,7 @@ def table(record: dict[str, Any]) -> str:
         tested = dict.fromkeys(run["versions"][name] for run in runs)
         rows.append(f"| {name} | {', '.join(tested)} | {supported} |")
     pythons = ", ".join(dict.fromkeys(minor_version(run["versions"]["Python"]) for run in runs))
-    rows.append(
-        f"| Python | {pythons} on Fabric; 3.11 and 3.13 on devnet | 3.11 and newer; TensorFlow Federated 3.11 |"
-    )
+    rows.append(f"| Python | {pythons} on Fabric; {_ON_DEVNET} on devnet | 3.11 and newer; TensorFlow Federated 3.11 |")
     rows.append(
         "| Downloading Fabric | from a mirror; not from the official host | Linux and macOS, x86-64 and ARM64 |"
     )
@@ -248,6 +257,9 @@ def table(record: dict[str, Any]) -> str:
     if run := record.get("deployment"):
         tested = f"{which_code([run])}: a real systemd, and the chart's pod in the image's contents; no kubelet"
         rows.append(f"| Deployment | {tested}{shortfall([run])} | systemd and Kubernetes |")
+    if run := record.get("image"):
+        tested = f"{which_code([run])}: the demo, the contract and the chart's pod in the images' contents; no engine"
+        rows.append(f"| Images | {tested}{shortfall([run])} | Linux x86-64 |")
     failures = [line for run in runs for line in said(run)]
     return "\n".join(
         [

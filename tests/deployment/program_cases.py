@@ -1,49 +1,30 @@
-"""An ordinary PyTorch program runs under a real systemd, and in the chart's pod. The ledger is devnet's.
+"""An ordinary PyTorch program runs under a real systemd. The ledger is devnet's.
 
-org1 has the service, and org2 the pod. The tests build on each other, in the order of this file.
+The tests build on each other, in the order of this file.
 """
 
 from __future__ import annotations
 
-import json
 import re
 import shutil
 from collections.abc import Iterator
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 from hosts import Host, hosts
-from images import ROOT, SDK, Images, scratch_folder
-from manifests import pod_templates, rendered
-from pod_stand_in import PodInImage, secret_of
-from private_keys import secrets_seen
+from images import Images
+from torch_program import CREATE, PROGRAM, assignments, await_report, torch_image
 from waiting import wait_for
 
 pytestmark = pytest.mark.timeout(2400)
 
-IMAGE = "fabric-fl:torch"
-PAGE = (ROOT / "docs/operate/kubernetes.md").read_text()
-PROGRAM = Path(__file__).with_name("train.py")
-CREATE = """
-import sys, fabric_fl as fl, numpy as np
-weights = {"2.weight": np.zeros((2, 3), np.float32), "2.bias": np.zeros(2, np.float32)}
-with fl.connect() as me:
-    members = {"trainers": [me.msp_id], "validators": sys.argv[2:]}
-    me.create_task(sys.argv[1], fl.weights_of(weights), rounds=2, budget=0, **members)
-"""
 INSTALL = "fabric-fl network service --install --monitor 127.0.0.1:9600"
 
 
 @pytest.fixture(scope="module")
-def host(images: Images, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Host]:
+def host(images: Images) -> Iterator[Host]:
     """A host that boots the image which the manual builds on ours, and has a network."""
-    images.sdk()
-    folder = tmp_path_factory.mktemp("image")
-    shutil.copy(PROGRAM, folder)
-    dockerfile = re.search(r"```dockerfile\n(.*?)```", PAGE, re.DOTALL)[1]
-    (folder / "Dockerfile").write_text(re.sub(r"^FROM .*", f"FROM {SDK}", dockerfile))
-    with hosts(images.build(IMAGE, folder / "Dockerfile", folder), ["site"]) as (made,):
+    with hosts(torch_image(images), ["site"]) as (made,):
         shell(made, "fabric-fl network up --engine devnet --orgs 2")
         for name in ("org1", "org2"):
             shell(made, f"fabric-fl participant register {name} --profile .network/{name}")
@@ -53,11 +34,6 @@ def host(images: Images, tmp_path_factory: pytest.TempPathFactory) -> Iterator[H
 def shell(host: Host, script: str, *, check: bool = True) -> str:
     done = host.run("bash", "-euc", script, check=check)
     return done.stdout + done.stderr
-
-
-def assignments(*entries: dict) -> str:
-    rule = {"creators": ["Org1MSP", "Org2MSP"], "privacy": "plain"}
-    return json.dumps({"schema": 1, "assignments": [rule | entry for entry in entries]})
 
 
 def processes(host: Host) -> dict[str, str]:
@@ -74,17 +50,10 @@ def is_in_the_unit(host: Host) -> bool:
     )
 
 
-def await_report(file: Path, log) -> dict:
-    wait_for(lambda: file.exists() or "has failed" in log(), 400, 1)
-    assert "has failed" not in log(), log()
-    return wait_for(lambda: json.loads(file.read_text() or "{}"))
-
-
 def test_the_service_of_a_new_account_runs_the_program(host: Host) -> None:
     folder = host.folder / ".network" / "org1"
     shutil.copy(PROGRAM, folder)
-    entries = {"tasks": ["service"], "program": ["python", "train.py"]}, {"tasks": ["pod"]}
-    (folder / "assignments.yaml").write_text(assignments(*entries))
+    (folder / "assignments.yaml").write_text(assignments({"tasks": ["service"], "program": ["python", "train.py"]}))
     assert not (host.folder / ".cache").exists()
 
     said = shell(host, f"CUDA_VISIBLE_DEVICES=1 OMP_NUM_THREADS=1 OTHER=1 {INSTALL} --env 'WARD=7, east'")
@@ -99,43 +68,6 @@ def test_the_service_of_a_new_account_runs_the_program(host: Host) -> None:
     assert (host.folder / ".cache/torch/hub/checkpoints/published.pt").exists()
     assert (folder / "service.pt").exists()
     assert '"finished"' in shell(host, "fabric-fl task show service --format json --profile .network/org1")
-
-
-def test_the_pod_runs_the_program_and_its_store_sees_no_other_key(host: Host, images: Images) -> None:
-    network = host.folder / ".network"
-    settings = json.loads(re.search(r"```json\n(.*?)```", PAGE, re.DOTALL)[1]) | {"msp_id": "Org2MSP"}
-    (tls,) = network.rglob("organizations/org2/tls")
-    sources = {
-        "org2": secret_of(network / "org2") | {"participant.json": json.dumps(settings)},
-        "org2-store": {"tls.crt": (tls / "server.crt").read_text(), "tls.key": (tls / "server.key").read_text()},
-        "org2-assignments": {"assignments.yaml": assignments({"program": ["python", "../app/train.py"]})},
-    }
-    values = {"image": IMAGE, "organisation": "org2", "assignments": "", "parts": ["store"]}
-    values["env"] = [{"name": "WARD", "value": "8"}, {"name": "OMP_NUM_THREADS", "value": "1"}]
-    own = network / "org1" / "participant.json"
-    before = own.read_text()
-    own.write_text(json.dumps(json.loads(before) | {"stores": {"Org2MSP": "https://localhost:7053"}}))
-    template = pod_templates(rendered(values))["org2-participant"]
-
-    with scratch_folder() as root, PodInImage(template, root, sources, images, host.machine) as pod:
-        pod.initialise()
-        pod.start("store")
-        pod.start("participant")
-        pod.wait_until_ready("participant")
-        pod.execute("participant", "python", "-c", CREATE, "pod", "Org1MSP", "Org2MSP")
-
-        state = pod.volume("state")
-        report = await_report(state / "work" / "pod.json", lambda: pod.log("participant"))
-        assert (report["variables"]["WARD"], report["cache"]) == ("8", "/state/cache/torch/hub")
-        assert "Uid:\t65532" in report["status"]
-        assert (state / "cache/torch/hub/checkpoints/published.pt").exists()
-        assert (state / "work" / "pod.pt").exists()
-        assert '"finished"' in pod.execute("participant", "fabric-fl", "task", "show", "pod", "--format", "json")
-        assert "Org1MSP 'user.org1' from 127.0.0.1: GET" in pod.log("store")
-        seen = secrets_seen(lambda *command: pod.execute("store", *command), state / "private", network / "org2")
-        assert seen == {"/identity/keystore/priv_sk", "/tls/tls.key"}
-        assert (pod.stop("participant"), pod.stop("store")) == (0, 0)
-    own.write_text(before)
 
 
 def test_after_down_and_up_systemctl_stops_everything(host: Host) -> None:

@@ -41,12 +41,11 @@ exec systemd-nspawn --quiet --boot --directory "$disk/root" --register=no --keep
 """
 
 
-def missing_for_hosts() -> list[str]:
-    """Return what this machine lacks to run hosts, and pods beside them."""
+def missing_for_hosts(*, with_systemd: bool = True) -> list[str]:
+    """Return what this machine lacks to run hosts, and pods beside them; without systemd, only what pods need."""
+    needed = {name: what for name, what in _PROGRAMS.items() if with_systemd or name != "systemd-nspawn"}
     path = f"{os.environ.get('PATH', '')}:{PATH}"
-    return ["root"] * bool(os.getuid()) + [
-        what for name, what in _PROGRAMS.items() if not shutil.which(name, path=path)
-    ]
+    return ["root"] * bool(os.getuid()) + [what for name, what in needed.items() if not shutil.which(name, path=path)]
 
 
 class Host:

@@ -40,6 +40,15 @@ def test_the_deployments_tests_name_all_that_is_missing_in_one_line(monkeypatch,
     )
 
 
+def test_the_images_tests_need_neither_systemd_nor_fabric(monkeypatch, capsys):
+    monkeypatch.setattr("os.getuid", lambda: 0)
+    monkeypatch.setattr("shutil.which", lambda name, path: name in ("ip", "helm"))
+    monkeypatch.setattr(compatibility, "MISSING", ["peer"])
+
+    assert compatibility.deployment("image") == 2
+    assert capsys.readouterr().err == "make test-deployment needs Debian's debootstrap.\n"
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="`make test-deployment` runs only on Linux")
 def test_only_what_an_ended_test_has_left_is_removed(tmp_path, monkeypatch):
     scratch, groups, ended = tmp_path / "lib", tmp_path / "groups", 2**22 + 1  # Linux gives no process this ID.

@@ -85,7 +85,7 @@ class Table:
             position, unit = records.places[column["name"]]
             cells = records.column(position)
             read.append(
-                _parse_number_column(column, cells, unit, mark)
+                _parse_number_column(column, cells, unit, _own_mark(cells) or mark)
                 if column["kind"] == "number"
                 else _parse_category_column(column, cells)
             )
@@ -354,6 +354,13 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
         else:
             marks |= {"," if "," in cell else "." for cell in marked}
     return "," if marks == {","} else "."
+
+
+def _own_mark(cells: list[str]) -> str | None:
+    """Return the decimal mark of all of a column's numbers; None if they differ, or one is ambiguous, as "1,234" is."""
+    marked = [cell for cell in map(str.strip, set(cells)) if _MARKED.fullmatch(cell) and cell.strip(".,")]
+    marks = {re.sub("[^.,]", "", cell) for cell in marked}
+    return marks.pop() if marks in ({"."}, {","}) and not any(map(_GROUPED.fullmatch, marked)) else None
 
 
 def _parse_number_column(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:

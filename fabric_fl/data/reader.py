@@ -21,6 +21,7 @@ from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, Question, mea
 from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
 from fabric_fl.data.formats.column_buffer import new_buffer
 from fabric_fl.data.formats.delimited import text_layouts
+from fabric_fl.data.formats.parquet import is_parquet, parquet_layout
 from fabric_fl.data.formats.sheets import joined_sheets, marked_rows_question, sheet_question
 from fabric_fl.data.formats.sniff import refuse_other_kinds
 from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, RowBlock, TypedCells, frame_layout
@@ -254,7 +255,7 @@ def layouts_of(
         data: The table.
         options: Reading options that resolve ambiguities in the table.
         schema: A schema. Its column and level names, if the file contains them, help to detect the character encoding.
-        any_size: Whether a text file may exceed the size limit for reading into memory.
+        any_size: Whether a text or Parquet file may exceed the size limit for reading into memory.
 
     Raises:
         TableError: The data is not a table.
@@ -275,6 +276,8 @@ def layouts_of(
         raise TableError(
             f"{path} cannot be read: {error.strerror}", code="FL-DATA-FILE", remedy="Name a file."
         ) from None
+    if is_parquet(start):
+        return [parquet_layout(path, any_size=any_size)]
     if is_workbook(start):
         excluded = [key for key, answer in options.answers.items() if answer == "exclude"]
         layouts = sheet_layouts(path, options.sheet, excluded=excluded)
@@ -419,7 +422,7 @@ class _RowReader:
         levels = (words_of(column) for column in schema.columns if isinstance(column, Category))
         self._totals = Totals([row for row in first if len(row) == width], {*map(heading, chain(*levels))})
         self._meaning = None if schema.is_for_prediction else RowGrain(self._header_row, header, schema, options)
-        self._formats = FormatChoice(self._parsers, options)
+        self._formats = FormatChoice(self._parsers, options, is_text=layout.is_text)
         self._numbers = new_buffer(folder)
         self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else layout.damage))
         positions = {position for place in header.places.values() for position in place.positions.values()}
@@ -438,8 +441,8 @@ class _RowReader:
         findings.ask(about_sheets)
         self._report_irregular_rows(places)
         report = ColumnReport(self._schema, self._options, self._layout, places, findings, self._each_by_itself)
-        possible = self._formats.possible
-        values = {parser.column.name: report.final_values(parser, possible[parser.open][0]) for parser in self._parsers}
+        possible, chosen = self._formats.possible, self._formats.chosen
+        values = {parser.column.name: report.final_values(parser, chosen(parser)) for parser in self._parsers}
         for question in (*self._qualifiers.questions(), *self._qualifiers.positive_questions(values)):
             findings.ask(question)
         groups = None if self._schema.group is None else values.pop(self._schema.group.name)
@@ -481,7 +484,7 @@ class _RowReader:
         unusable = np.zeros(len(numbers), np.int64)
         for parser in self._parsers:
             cells = parser.cells(rows, len(numbers))
-            blocks = parser.read(rows, cells, self._formats.possible[parser.open])
+            blocks = parser.read(rows, cells, self._formats.readings(parser))
             taken.append((parser, cells, blocks))
             absent = [block.absent for block in blocks.values() if block.absent is not None]
             if len(absent) == len(blocks) and parser.column is not self._schema.group:

@@ -43,7 +43,10 @@ def with_libreoffice(jobs: Sequence[Job], folder: Path) -> list[list[float]]:
     command = [program, settings, "--headless", "--convert-to", "xlsx", "--outdir", "out", "in.xlsx"]
     subprocess.run(command, cwd=folder, check=True, capture_output=True)
     book = CalamineWorkbook.from_path(folder / "out/in.xlsx")
-    columns = ([row[-1] for row in book.get_sheet_by_name(name).to_python()[1:]] for name in book.sheet_names)
+    columns = (
+        [row[-1] for row in book.get_sheet_by_name(name, load_merged_cells=False).to_python()[1:]]
+        for name in book.sheet_names
+    )
     return [[math.nan if isinstance(cell, str) else cell for cell in column] for column in columns]
 
 

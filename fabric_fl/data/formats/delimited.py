@@ -33,6 +33,10 @@ if TYPE_CHECKING:
 
 MAX_BYTES = 2 << 30
 MAX_LINE = 1 << 20  # characters
+PACK_REMEDY = (
+    "Pack it once, which needs little memory: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
+    "Then name the folder instead of the file."
+)
 
 _BLOCK = 1 << 16  # characters
 _SEPARATORS = {"commas": ",", "semicolons": ";", "tabs": "\t", "vertical bars": "|", "blanks": BLANKS}
@@ -60,8 +64,7 @@ def text_layouts(
         raise TableError(
             f"{path.name} has {size / 1e9:.1f} GB, and up to {MAX_BYTES / 1e9:.1f} GB are read",
             code="FL-DATA-SIZE",
-            remedy="Pack it once, which needs little memory: `fabric-fl data pack FILE --task TASK --out FOLDER`. "
-            "Then name the folder instead of the file.",
+            remedy=PACK_REMEDY,
         )
     chosen = _detect_encoding(path, known) if encoding is None else _explicit_encoding(encoding)
     note = encoding_warning(chosen.guess)

@@ -57,13 +57,12 @@ class ExtendedTable:
 
     def write_workbook(self, file: Path, sheet: str) -> None:
         """Write an .xlsx file, in which a text file's numbers are numbers, and its codes stay text."""
-        is_text = self.layout.text is not None or self.layout.exact
-        write_workbook(file, {sheet: self._typed_rows() if is_text else self._rows()}, is_own=True)
+        write_workbook(file, {sheet: self._typed_rows() if self.layout.is_text else self._rows()}, is_own=True)
 
     @cached_property
     def _mark(self) -> str:
         """The decimal mark with which the records were read, or else the one that the other cells suggest."""
-        if self.layout.text is None and not self.layout.exact:
+        if not self.layout.is_text:
             return self.table.decimal or POINT
         fits = Counter(dict.fromkeys((COMMA, POINT) if self.layout.has_commas else MARKS, 0))
         for row in islice(self.layout.rows(), self.header + 1, _SAMPLED_ROWS):
@@ -90,10 +89,21 @@ class ExtendedTable:
         """Yield the rows with numbers in place of their texts, except in columns with codes such as 0742."""
         cells = (pair for row in islice(self.layout.rows(), self.header + 1, None) for pair in enumerate(row))
         codes = {position for position, cell in cells if _CODE.match(str(cell))}
+        other = COMMA if self._mark == POINT else POINT
+        # In a column with the other decimal mark, a cell such as 3,125 would be taken for thousands.
+        with_other = {
+            position
+            for row in islice(self.layout.rows(), self.header + 1, _SAMPLED_ROWS)
+            for position, word in enumerate(map(word_of, row))
+            if other in word and number_in(word, other) is not None and number_in(word, self._mark) is None
+        }
         rows = self._rows()
         yield next(rows)
         for row in rows:
-            yield [cell if position in codes else self._number_of(cell) for position, cell in enumerate(row)]
+            yield [
+                cell if at in codes or (at in with_other and other in str(cell)) else self._number_of(cell)
+                for at, cell in enumerate(row)
+            ]
 
     def _number_of(self, cell: object) -> object:
         if not isinstance(cell, str):

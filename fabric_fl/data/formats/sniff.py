@@ -1,4 +1,4 @@
-"""Recognise unsupported file formats (Stata, SPSS, Parquet and others) by content, and say how to export a CSV."""
+"""Recognise unsupported file formats (Stata, SPSS, Feather and others) by content, and say how to export a CSV."""
 
 from __future__ import annotations
 
@@ -33,7 +33,6 @@ _KINDS = (
         "read_sas",
     ),
     (_ARFF, "an ARFF file of Weka", "In Weka's explorer: Save, as CSV. With R: foreign::read.arff and write.csv.", ""),
-    (re.compile(rb"PAR1"), "a Parquet file", _PANDAS, "read_parquet"),
     (re.compile(rb"ARROW1|FEA1"), "a Feather file", _PANDAS, "read_feather"),
     (re.compile(rb"SQLite format 3\0"), "an SQLite database", "Pass a cursor after its query to the trainer.", ""),
     (
@@ -57,7 +56,7 @@ _KINDS = (
 
 
 def refuse_other_kinds(path: Path) -> None:
-    """Reject a file in a known format that is neither delimited text nor a workbook, and name that format.
+    """Reject a file in a known format that is not delimited text, a workbook or Parquet, and name that format.
 
     Raises:
         TableError: FL-DATA-KIND, with instructions for exporting a CSV file.
@@ -120,5 +119,7 @@ def _zip_member_names(path: Path) -> list[str]:
 
 def _unsupported_format_error(path: Path, name: str, remedy: str) -> TableError:
     return TableError(
-        f"{path.name} is {name}, and tables are read from CSV and workbooks", code="FL-DATA-KIND", remedy=remedy
+        f"{path.name} is {name}, and tables are read from CSV, workbooks and Parquet",
+        code="FL-DATA-KIND",
+        remedy=remedy,
     )

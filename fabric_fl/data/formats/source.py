@@ -120,6 +120,11 @@ class Layout:
     formats: Callable[[], Mapping[tuple[int, int], str]] = field(default=dict, repr=False)
 
     @property
+    def is_text(self) -> bool:
+        """Whether the source is a text file, with any separator."""
+        return self.text is not None or self.exact
+
+    @property
     def has_commas(self) -> bool:
         """Return whether decimal commas are likely, because the file is separated by semicolons."""
         return self.name == "a text with semicolons"
@@ -138,7 +143,7 @@ def frame_layout(data: Any) -> Layout | None:
 def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
 
     def rows() -> Iterator[Row]:
-        return chain([header], map(_native_row, _iter_frame_or_cursor_rows(data)))
+        return chain([header], map(native_row, _iter_frame_or_cursor_rows(data)))
 
     return Layout(name, [header], rows, first=0, explicit=True)
 
@@ -151,7 +156,8 @@ def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
     return chain.from_iterable(iter(lambda: data.fetchmany(_ROWS_PER_FETCH), []))
 
 
-def _native_row(row: Any) -> Row:
+def native_row(row: Any) -> Row:
+    """Return a row of a DataFrame or a database with built-in Python values."""
     return [_CONVERTERS[type(cell)](cell) for cell in row]
 
 

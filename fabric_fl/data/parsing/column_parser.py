@@ -24,7 +24,7 @@ from fabric_fl.data.parsing.categories import WordCells, missing_words
 from fabric_fl.data.parsing.currencies import is_currency
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
-from fabric_fl.data.parsing.numbers import MARKS, POINT, FirstPass, NumberCells
+from fabric_fl.data.parsing.numbers import COMMA, MARKS, POINT, FirstPass, NumberCells
 from fabric_fl.data.parsing.qualifiers import with_signs, without_limits
 from fabric_fl.data.parsing.units import is_common_unit
 from fabric_fl.data.quality.mixed_formats import MixedFormats
@@ -33,7 +33,7 @@ from fabric_fl.data.quality.rounding_loss import RoundingLoss
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.subject_ids import GroupCells
-from fabric_fl.data.values import Block, Integers
+from fabric_fl.data.values import Block, Integers, missing_in
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import PLACEHOLDERS, folded, without_zeros
 
@@ -151,6 +151,9 @@ class ColumnParser:
             self._words = self.group_cells = GroupCells(words)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
+        # The decimal marks that give every plausible number that the other one gives, so far.
+        self.sufficient_marks = set(MARKS) if self.open == DECIMAL else set()
+        self.has_ambiguous_cell = False  # Whether both marks give a cell a plausible number, but not the same.
         self.candidates = {reading: ColumnCandidate(new_buffer(folder)) for reading in READINGS[self.open]}
         if isinstance(column, YesNo):
             self.candidates[NOTHING].different = set()
@@ -198,9 +201,11 @@ class ColumnParser:
             seen = FirstPass.of(self._seen or [self.numbers.glance(cells)])
             self._seen.clear()
             first = self.numbers.read(cells, readings[0], seen)
-            if len(readings) == 1 or not seen.marked:
+            if len(readings) == 1 or not seen.marked or not _may_depend_on_mark(self.numbers, cells):
                 return dict.fromkeys(readings, first)
-            return {readings[0]: first} | {mark: self.numbers.read(cells, mark, seen) for mark in readings[1:]}
+            blocks = {readings[0]: first, readings[1]: self.numbers.read(cells, readings[1], seen)}
+            self._compare_marks(blocks[POINT].values, blocks[COMMA].values)
+            return blocks
         if self._dates is not None and self.place is not None:
             ends = {role: rows.column(position) for role, position in self.place.positions.items()}
             return self._dates.read(ends.get(SINCE), ends.get(UNTIL), readings)
@@ -208,6 +213,13 @@ class ColumnParser:
         block = self._words.read(self._looked_up or [self._words.glance(cells)])
         self._looked_up.clear()
         return {readings[0]: block}
+
+    def _compare_marks(self, with_point: Integers, with_comma: Integers) -> None:
+        """Note what the cells whose value depends on the decimal mark say about this column."""
+        differs = with_point != with_comma
+        by_point, by_comma = (values[differs] != missing_in(values) for values in (with_point, with_comma))
+        self.sufficient_marks -= {mark for mark, other in ((POINT, by_comma), (COMMA, by_point)) if other.any()}
+        self.has_ambiguous_cell |= bool((by_point & by_comma).any())
 
     def _apply_qualifier_columns(
         self, numbers: NumberCells, rows: RowBlock, cells: Sequence[object]
@@ -309,3 +321,12 @@ class ColumnParser:
             "the task's creator to add the unit. Can the numbers be used as they are?"
         )
         return Question.of(f"{column.name}:{UNIT}", text, assumed="" if is_certain else "same")
+
+
+def _may_depend_on_mark(numbers: NumberCells, cells: Sequence[object]) -> bool:
+    """Return False if the only points and commas are in words for a missing value, such as "n.a."."""
+    different = cells.different() if isinstance(cells, TypedCells) else cells
+    return any(
+        not isinstance(cell, str) or ((POINT in cell or COMMA in cell) and not numbers.is_missing(cell))
+        for cell in different
+    )

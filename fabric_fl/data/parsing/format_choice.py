@@ -11,6 +11,7 @@ from fabric_fl.data.errors import OpenQuestionError, TableError
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.column_parser import DATES, DECIMAL, READINGS, ColumnCandidate, ColumnParser
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST
+from fabric_fl.data.parsing.numbers import MARKS
 from fabric_fl.data.read_report import Findings
 
 _MAX_EXTRA_MISFITS = 100  # A candidate format is dropped once it has this many more invalid cells than the best one.
@@ -25,21 +26,42 @@ class FormatChoice:
 
     `possible` lists the remaining candidates for each question, `DECIMAL` or `DATES`. A parser's `open` names the
     question that affects its column. The reader calls `drop_worse` after each block of rows, and `settle` at the end.
+
+    In a text file, a column keeps its own decimal mark if some of its cells need that mark, and none is ambiguous.
     """
 
-    def __init__(self, parsers: Sequence[ColumnParser], options: ReadingOptions) -> None:
+    def __init__(self, parsers: Sequence[ColumnParser], options: ReadingOptions, *, is_text: bool) -> None:
         self._parsers = parsers
+        self._is_text = is_text
         self._decimal = options.decimal
         self.possible = dict(READINGS)
         for answer, question in ((options.decimal, DECIMAL), (options.dates, DATES)):
             if answer is not None:
                 self.possible[question] = (answer,)
 
+    def readings(self, parser: ColumnParser) -> tuple[str, ...]:
+        """Return the formats to try for a column: the file's, and a decimal mark that may still be the column's own."""
+        possible = self.possible[parser.open]
+        return (*possible, *sorted(parser.sufficient_marks.difference(possible))) if self._is_text else possible
+
+    def chosen(self, parser: ColumnParser) -> str:
+        """Return a column's format, after `settle`."""
+        return self._own_mark(parser) or self.possible[parser.open][0]
+
+    def _own_mark(self, parser: ColumnParser) -> str | None:
+        """Return the decimal mark that a column's cells require, if both marks are still tried for it."""
+        if parser.open != DECIMAL or not self._is_text or len(self.readings(parser)) < 2:
+            return None
+        best, other = sorted(MARKS, key=lambda mark: parser.candidates[mark].misfits)
+        is_better = parser.candidates[best].misfits < parser.candidates[other].misfits
+        return best if is_better and best in parser.sufficient_marks else None
+
     def settle(self, findings: Findings) -> None:
-        """Choose the formats, which are then the first in each list of `possible`; raise if that is ambiguous."""
+        """Choose the file's formats, which are then first in each list of `possible`; raise if that is ambiguous."""
         self.drop_worse(1)
         self._settle_year_first(findings)
         self._reject_ambiguous_format()
+        self._reject_ambiguous_column()
 
     def drop_worse(self, lead: int = _MAX_EXTRA_MISFITS) -> None:
         """Stop trying each decimal mark or date order that fits the file clearly worse than the best one.
@@ -54,7 +76,7 @@ class FormatChoice:
             least = min(misfits.values())
             self.possible[question] = tuple(answer for answer in answers if misfits[answer] < least + lead)
             for parser in parsers:
-                for given_up in parser.candidates.keys() - set(self.possible[question]):
+                for given_up in parser.candidates.keys() - set(self.readings(parser)):
                     del parser.candidates[given_up]
 
     def _settle_year_first(self, findings: Findings) -> None:
@@ -76,7 +98,7 @@ class FormatChoice:
     def _reject_ambiguous_format(self) -> None:
         """Raise an error if two decimal marks or date orders both fit the file and give different values."""
         for question, answers in self.possible.items():
-            parsers = [parser for parser in self._parsers if parser.open == question]
+            parsers = [parser for parser in self._parsers if parser.open == question and not self._own_mark(parser)]
             for parser in parsers:
                 if len(answers) == 1:
                     candidate = parser.candidates[answers[0]]
@@ -92,6 +114,14 @@ class FormatChoice:
                 ):
                     continue  # Both formats leave invalid cells, which are reported instead.
                 raise _ambiguity_error(parser.column.name, question)
+
+    def _reject_ambiguous_column(self) -> None:
+        """If columns have different decimal marks, raise an error for a cell such as 1,234 that nothing explains."""
+        mark = self.possible[DECIMAL][0]
+        if any(self._own_mark(parser) not in (None, mark) for parser in self._parsers):
+            for parser in self._parsers:
+                if parser.has_ambiguous_cell and self._is_decimal_mark_unproven(parser, mark):
+                    raise _ambiguity_error(parser.column.name, DECIMAL)
 
     def _is_decimal_mark_unproven(self, parser: ColumnParser, mark: str) -> bool:
         """Return whether neither the owner nor another cell of the column says what its decimal mark is."""

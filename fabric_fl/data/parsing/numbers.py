@@ -35,7 +35,7 @@ from fabric_fl.data.words import folded, minus_first, with_ascii_digits, word_of
 POINT, COMMA = ".", ","
 MARKS = (POINT, COMMA)
 MARK_NAMES = {POINT: "point", COMMA: "comma"}
-"""The name of each decimal mark. A file uses one of them."""
+"""The name of each decimal mark. A column uses one of them."""
 
 _CACHE_SIZE = 20_000
 _MAX_LENGTH = 100  # Characters of a number.

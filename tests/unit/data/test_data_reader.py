@@ -547,7 +547,7 @@ def test_a_column_without_any_value_is_named(tmp_path, schema):
         (b"% Heart\n%\n@RELATION heart\n@ATTRIBUTE age NUMERIC\n", "an ARFF file", "Weka"),
         (b"<html><table><tr><td>age</td></tr></table></html>", "a web page", "save it as"),
         (b'[{"age": 64}]', "a JSON file", "read_json"),
-        (b"PAR1\x15\x04", "a Parquet file", "read_parquet('table.csv')"),
+        (b"ARROW1\0\0", "a Feather file", "read_feather('table.csv')"),
     ],
 )
 def test_a_file_of_another_program_is_named_with_the_way_to_a_csv(tmp_path, schema, content, kind, remedy):
@@ -620,3 +620,53 @@ def test_a_date_in_a_workbook_is_a_date(tmp_path, schema):
         path, [["born", "admitted", "glucose", "sex", "sick"], [date(1956, 5, 2), date(2020, 6, 1), 180, "f", True]]
     )
     assert list(read_table(path, schema).records()) == RECORDS[:1]
+
+
+AMOUNTS = """
+columns:
+- {name: a, kind: number, low: 0, high: 5000, decimals: 3}
+- {name: b, kind: number, low: 0, high: 5000, decimals: 3}
+- {name: c, kind: number, low: 0, high: 5000, decimals: 3, if_missing: flag}
+target: a
+missing: [n.a.]
+"""
+
+
+@pytest.fixture
+def amounts(tmp_path):
+    (tmp_path / "amounts.yaml").write_text(AMOUNTS)
+
+    def last_record(*lines, **options):
+        (tmp_path / "amounts.csv").write_text("\n".join(["a;b;c", *lines, ""]))
+        table = read_table(tmp_path / "amounts.csv", read_schema(tmp_path / "amounts.yaml"), ReadingOptions(**options))
+        return [float(value) for value in list(table.records())[-1].values()]
+
+    return last_record
+
+
+@pytest.mark.parametrize("options", [{}, {"decimal": "."}, {"decimal": ","}])
+@pytest.mark.parametrize("before", [[], ["1.5;2;n.a."] * 3000, ["1;2,5;n.a."] * 3000])
+def test_each_column_of_a_text_may_have_its_own_decimal_mark(amounts, before, options):
+    assert amounts(*before, "1.5;2,25;3,5", **options) == [1.5, 2.25, 3.5]
+    assert amounts(*before, "1.5;2,25;3", **options) == [1.5, 2.25, 3]
+
+
+@pytest.mark.parametrize("cell", ["1,234", "1.234"])
+@pytest.mark.parametrize("before", [[], ["1.5;2;3"] * 3000, ["1;2,5;3"] * 3000])
+def test_among_different_decimal_marks_an_ambiguous_column_is_asked_about(amounts, before, cell):
+    lines = [*before, f"1.5;2,25;{cell}"]
+
+    with pytest.raises(TableError, match=r"FL-DATA-AMBIGUOUS.*c: is the decimal mark"):
+        amounts(*lines)
+    assert amounts(*lines, decimal=cell[1]) == [1.5, 2.25, 1.234]
+    assert amounts(*lines, decimal="." if cell[1] == "," else ",") == [1.5, 2.25, 1234]
+
+
+@pytest.mark.parametrize("cell", ["1,234", "1.234", "2.5"])
+def test_a_column_with_an_ambiguous_cell_or_both_marks_does_not_get_its_own(amounts, cell):
+    with pytest.raises(TableError, match=r"row 2, b: has a comma before its decimals"):
+        amounts("1.5;2,25;3.5", f"1.5;{cell};3.5", decimal=".")
+
+
+def test_in_a_file_with_one_decimal_mark_the_other_still_separates_thousands(amounts):
+    assert amounts("1.5;2;1,234") == amounts("1,5;2;1.234") == [1.5, 2, 1234]

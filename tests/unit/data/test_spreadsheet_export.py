@@ -15,7 +15,9 @@ def test_a_workbook_has_numbers_as_numbers_and_users_text_as_text(tmp_path):
     write_workbook(path := tmp_path / "table.xlsx", {"a" * 40: [row], "a" * 41: []})
 
     book = calamine.load_workbook(path)
-    assert book.get_sheet_by_index(0).to_python() == [["=1+1", "007", 0.25, 1.5, "", "", date(2024, 1, 30), True]]
+    assert book.get_sheet_by_index(0, load_merged_cells=False).to_python() == [
+        ["=1+1", "007", 0.25, 1.5, "", "", date(2024, 1, 30), True]
+    ]
     assert len(book.sheet_names) == 2
 
 

@@ -132,7 +132,10 @@ def test_decline_pause_and_withdraw_state_their_consequences(tmp_path):
     with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
         visitor, taking = Visitor(pages), pages.taking
         assert f"Decline this question {REFUSED} Decline" in visitor.read()
+        taking.jobs.begin("stroke", [])
+        taking.jobs.pause("stroke")
         text = visitor.post(f"{PAGE}/refuse")
+        assert "paused" not in text
         assert REFUSED in text
         assert "Decline this question" not in text
         assert [decline.participant for decline in records(pages, Decline)] == [ORG2]

@@ -42,7 +42,7 @@ def server():
 def channel(server):
     options = [
         ("grpc.initial_reconnect_backoff_ms", 50),
-        ("grpc.min_reconnect_backoff_ms", 50),
+        ("grpc.min_reconnect_backoff_ms", 5000),  # This is the timeout of one attempt.
         ("grpc.max_reconnect_backoff_ms", 100),
     ]
     with grpc.insecure_channel(server.address, options=options) as channel:

@@ -278,6 +278,7 @@ def test_a_port_that_somebody_took_while_the_network_was_down_is_found(tmp_path)
 
 def test_doctor_prints_findings_as_lines_or_json_and_exits_with_1(tmp_path, monkeypatch):
     monkeypatch.setattr(disk, "_FULL_PERCENT", 101)  # whatever this machine has
+    monkeypatch.setattr("fabric_fl.extras.tff_platform_problem", lambda: "")
     home = Home.at(tmp_path)
     asked = Plan("devnet", Consortium.default(1).on_free_ports())
     save(home, asked, resolve_ports(home, asked))

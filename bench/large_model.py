@@ -30,7 +30,7 @@ WEIGHTS = 82_000_000
 """As many as distilgpt2 has."""
 MBIT = 20.0
 ROUNDS = 3
-_TARGETS = {32: 0.65, 8: 0.6}
+_TARGETS = {32: 1.2, 8: 0.6}
 SMALL_WEIGHTS = 2_500_000
 """With these, the rounds of three, five and ten organisations take about half an hour in all."""
 TIMES = 3
@@ -57,7 +57,7 @@ _WAITING_WEIGHTS = 25_000_000
 
 
 def measure(weights: int = WEIGHTS, mbit: float = MBIT) -> list[Result]:
-    """Measure a round of three organisations with their own stores, with 32 and 8 bits, and divide it by Flower's."""
+    """Measure a round of three organisations with web servers, with 32 and 8 bits, and divide it by Flower's."""
     rate = mbit * 1e6 / 8
     with ThreadPoolExecutor(3 if _free_memory() > _MEMORY_IN_MODELS * 4 * weights else 2) as pool:
         flower = pool.submit(_flower_round, weights, rate)
@@ -121,7 +121,7 @@ def _round(weights: int, rate: float, bits: int) -> tuple[float, float]:
     """Return the mean seconds of a round after the first, and the seconds that its bytes take on the busiest line."""
     lines = [Line(rate, rate) for _ in range(3)]
     fields = {"bits": bits} if bits != 32 else {}
-    ends = _ends(lines, weights, ROUNDS, **fields)
+    ends = _ends(lines, weights, ROUNDS, stores="web servers", **fields)
     busiest = max(direction.carried for line in lines for direction in (line.up, line.down))
     print(f"a round with {bits} bits took {_after_first(ends):.0f} s", file=sys.stderr)
     return _after_first(ends), busiest / ROUNDS / rate

@@ -33,7 +33,7 @@ _QUICK_BYTES_PER_S = 50_000_000
 
 
 class _NextPart(NamedTuple):
-    """Where an upload continues, and whether the store takes that part packed."""
+    """The position at which an upload continues, and whether the store takes that part packed."""
 
     start: int
     can_pack: bool

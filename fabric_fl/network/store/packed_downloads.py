@@ -25,10 +25,10 @@ _packers = ThreadPoolExecutor(min(4, os.cpu_count() or 1), "packer")
 
 async def send_packed(request: web.Request, path: Path) -> web.StreamResponse | None:
     """Answer a request for a blob, or for its rest, with packed bytes. Return None if it needs the plain file."""
-    asked = _OPEN_RANGE.fullmatch(request.headers.get("Range", "bytes=0-"))
-    if request.method != "GET" or request.headers.get(packing.HEADER) != packing.FORMAT or asked is None:
+    wanted = _OPEN_RANGE.fullmatch(request.headers.get("Range", "bytes=0-"))
+    if request.method != "GET" or request.headers.get(packing.HEADER) != packing.FORMAT or wanted is None:
         return None
-    start = int(asked[1])
+    start = int(wanted[1])
     opened = await asyncio.to_thread(_open_if_worthwhile, path, start)
     if opened is None:
         return None

@@ -8,5 +8,10 @@ from bench.problems import tables
 from bench.report_page import run_parts
 
 if __name__ == "__main__":
-    parts = {"problems": tables.section, "hospitals": tables.hospitals, "last": tables.last_models}
+    parts = {
+        "problems": tables.section,
+        "short": tables.short_tasks,
+        "hospitals": tables.hospitals,
+        "last": tables.last_models,
+    }
     run_parts(__doc__, Path(__file__).parents[2] / "docs/measurements/problems-measured.md", parts)

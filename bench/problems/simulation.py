@@ -62,10 +62,12 @@ def train(
     random: np.random.Generator,
     *,
     last: float = 1,
+    every: float = 1,
+    rate: float = 1,
 ) -> list[Run]:
     """Run several tasks at once. `tasks` has each member's records, of which it holds out the first fifth.
 
-    The first member multiplies its last update by `last`.
+    The first member multiplies its last update by `last`, and all by `every`. `rate` multiplies the learning rate.
     """
     network = Network(data, HIDDEN)
     holdouts = [[part.take(np.arange(len(part.y) // 5)) for part in task] for task in tasks]
@@ -77,8 +79,9 @@ def train(
     known = np.zeros((len(tasks), 0, weights.shape[1]), np.float32)
     measured: list[list[Measured]] = [[] for _ in tasks]
     for number in range(1, rounds + 1):
-        updates = network.train(weights, training, _RATES[data.kind], EPOCHS, random)
-        updates[:, 0] *= last if number == rounds else 1
+        with np.errstate(over="ignore", invalid="ignore"):  # Some members diverge at a high learning rate.
+            updates = network.train(weights, training, rate * _RATES[data.kind], EPOCHS, random)
+        updates[:, 0] *= every * (last if number == rounds else 1)
         updates = np.nan_to_num(updates).clip(-_BOUND, _BOUND)
         after = weights + (shares[..., None] * updates).sum(1)
         for index, held in enumerate(holdouts):

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Executor
-from itertools import chain, product, repeat
+from itertools import accumulate, chain, product, repeat
+from operator import or_
 from pathlib import Path
 from statistics import fmean
 from typing import NamedTuple
@@ -18,6 +19,7 @@ from bench.pay.public_tables import Table
 from bench.problems.simulation import MISTAKES, Run, problems_by_round, train
 from bench.results import markdown_table
 from fabric_fl import __version__
+from fabric_fl.reporting.problems import TaskProblem
 
 SEED = 141_421  # The limits were chosen with other seeds.
 MEMBERS, SIZES = (3, 5, 10), (500, 100)
@@ -36,6 +38,14 @@ KNOWN_IN_ROUND_4, HONEST_ROUNDS = 3, 12
 """A round's metrics are published with the next round's model."""
 EQUAL, LOSS_ONLY = "equal data", "equal data, classifiers without `accuracy`"
 SIZED, SKEWED = "equal data, but down to an eighth of the records", "skewed labels"
+BACKWARDS, HASTY = "update with the opposite sign", "equal data, ten times the learning rate"
+SHORT_TASKS: dict[str, dict[str, float]] = {
+    **{case: {} for case in (EQUAL, SIZED)},
+    HASTY: {"rate": 10},
+    **{case: {} for case in MISTAKES},
+    BACKWARDS: {"every": -1},
+}
+"""The cases of tasks with up to three rounds, each with its options of `train`."""
 ENDINGS = {
     "honest, equal data": (EQUAL, 500, HONEST_ROUNDS, 1),
     "honest, skewed labels": (SKEWED, 500, HONEST_ROUNDS, 1),
@@ -95,6 +105,35 @@ def last_models(processes: Executor, _heart: Path | None) -> Iterator[str]:
         rows.append([case, *map(str, (size, rounds, len(tasks), *counts))])
     yield markdown_table(["members", "records each", "rounds", "tasks", "`worse-than-best`", "`diverges`"], rows)
     yield f"\nMeasured with fabric-fl {__version__}: `python -m bench.problems last`."
+
+
+def short_tasks(processes: Executor, _heart: Path | None) -> Iterator[str]:
+    """Yield a table of how many plain tasks have named a member after one, two and three rounds."""
+    cells = list(product(TABLES, MEMBERS))
+    jobs = {
+        (size, case): [processes.submit(kinds_by_round, *cell, size, case) for cell in cells]
+        for size, case in product(SIZES, SHORT_TASKS)
+    }
+    rows = []
+    for (size, case), parts in jobs.items():
+        by_round = zip(*(task for part in parts for task in part.result()), strict=True)
+        shares = [(fmean("harmful" in kinds for kinds in tasks), fmean(map(bool, tasks))) for tasks in by_round]
+        rows.append([case, str(size), *(f"{harmful:.1%} / {named:.1%}" for harmful, named in shares)])
+    yield markdown_table(["`harmful` / any notice", "records each", "1 round", "2 rounds", "3 rounds"], rows)
+
+
+def kinds_by_round(table: Table, members: int, size: int, case: str) -> list[list[set[str]]]:
+    """Return for each task and round the kinds of problem that have named the faulty member, or any if none is."""
+    data = public_tables.load(table)[0]
+    random = np.random.default_rng([SEED, TABLES.index(table), members, size, list(SHORT_TASKS).index(case)])
+    divisions = [_divide(data, case, members, size, random) for _ in range(TASKS)]
+    is_honest = case not in (*MISTAKES, BACKWARDS)
+
+    def kinds(problems: Iterable[TaskProblem]) -> set[str]:
+        return {each.kind for each in problems if (each.members and is_honest) or FAULTY in each.members}
+
+    runs = train(data, divisions, KNOWN_IN_ROUND_4, random, **SHORT_TASKS[case])
+    return [list(accumulate(map(kinds, problems_by_round(run, is_masked=False)), or_)) for run in runs]
 
 
 def final_kinds(table: Table, case: str) -> list[set[str]]:

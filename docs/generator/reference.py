@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import inspect
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from itertools import groupby
 from pathlib import Path
 
@@ -14,6 +14,7 @@ from fabric_fl import Participant
 from fabric_fl.cli import main
 from fabric_fl.cli.support.error_codes import Explanation, explanations
 from fabric_fl.learning.registry import KINDS
+from fabric_fl.notices.codes import GROUPS
 from fl_chaincode.reference import render
 
 from .text import block, escaped, page, table
@@ -144,7 +145,19 @@ def _errors() -> Pages:
     introduction = "`fabric-fl explain CODE` prints the same. In a message, … stands for what is filled in."
     yield "errors/index.md", page(["# All error codes", introduction, "\n".join(listed)])
     for name, codes in shown.items():
-        yield f"errors/{name.lower()}.md", page([f"# {name}", *(part for each in codes for part in _error(each))])
+        parts = _warnings(codes) if name == "FL-WARN" else (part for each in codes for part in _error(each))
+        yield f"errors/{name.lower()}.md", page([f"# {name}", *parts])
+
+
+def _warnings(codes: Iterable[Explanation]) -> Iterator[str]:
+    """Yield a section for each group of warnings, with the meaning of each code."""
+    known = {each.code for each in codes}
+    yield "[Warnings](../warnings.md) says how to silence a code or a group, or make it an error."
+    for name, group in GROUPS.items():
+        if listed := sorted(known & group.meanings.keys()):
+            yield from (f"## {group.title}", f"{group.response} A filter calls this group `{name}`.")
+            for code in listed:
+                yield from (f"### {code}", escaped(group.meanings[code]))
 
 
 def _family(error: Explanation) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import difflib
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 import click
@@ -23,8 +24,10 @@ def explain(code: str | None, out: Output) -> None:
     """Explain the CODE of an error or warning.
 
     The beginning of a code, such as FL-DATA or FL-WARN, lists those that begin so. Without CODE, all are listed.
+    Warnings are listed by group, with their meanings.
     """
     from fabric_fl.cli.support.error_codes import codes, explanation
+    from fabric_fl.notices.codes import MEANINGS
 
     known = codes()
     wanted = "FL-" + (code or "").strip(" :[]").upper().replace("_", "-").removeprefix("FL-")
@@ -32,11 +35,26 @@ def explain(code: str | None, out: Output) -> None:
         explained = explanation(wanted)
         out.text(_format_explanation(explained), dataclasses.asdict(explained))
     elif listed := [each for each in known if each.startswith(wanted)]:
-        out.text("\n".join(listed), listed)
+        are_warnings = all(each in MEANINGS for each in listed)
+        out.text(_format_groups(listed) if are_warnings else "\n".join(listed), listed)
     else:
         similar = difflib.get_close_matches(wanted, known, n=1, cutoff=0.8)
         advice = f"Did you mean {similar[0]}?" if similar else "It may come from a newer version or another package."
         raise click.BadParameter(f"this version has no error {wanted}. {advice}", param_hint="CODE")
+
+
+def _format_groups(listed: Collection[str]) -> str:
+    """Format warnings as text for the terminal: each group's name and title, and its codes with their meanings."""
+    from fabric_fl.notices.codes import GROUPS
+
+    page = click.HelpFormatter(max_width=120)
+    for name, group in GROUPS.items():
+        if meanings := sorted(each for each in group.meanings.items() if each[0] in listed):
+            with page.section(f"{group.title} (`{name}` in a filter)"):
+                page.write_text(group.response)
+                page.write_paragraph()
+                page.write_dl(meanings)
+    return page.getvalue().rstrip()
 
 
 def _format_explanation(found: Explanation) -> str:

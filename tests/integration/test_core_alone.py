@@ -7,6 +7,7 @@ from pathlib import Path
 
 import core_alone
 import pytest
+from expected_warnings import require_expected_warnings
 
 import fabric_fl as fl
 from fabric_fl.learning import describe_mlp
@@ -37,18 +38,20 @@ with ThreadPoolExecutor() as jobs:
 """
 
 
-def run_blocked(*arguments):
+def run_blocked(*arguments, example=None):
     command = [sys.executable, core_alone.__file__, *map(str, arguments)]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=400)
     assert done.returncode == 0, done.stderr
     # TensorFlow's own log is silenced, and our calls add plain sentences only.
     assert not [line for line in done.stderr.splitlines() if "tensorflow/" in line or line.startswith("WARNING:fabric")]
+    if example:
+        require_expected_warnings([example], done.stderr)
     return done.stdout.splitlines()
 
 
 @pytest.mark.tff
 def test_the_digits_example_runs_with_only_the_core_modules():
-    *_, accuracy = run_blocked(ROOT / "examples" / "digits.py")
+    *_, accuracy = run_blocked(ROOT / "examples" / "digits.py", example="examples/digits.py")
 
     assert float(accuracy.split()[-1]) > 0.7
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from expected_warnings import require_expected_warnings
 from fabric_programs import skip_without_fabric
 from soaking import SOAKING
 
@@ -84,7 +85,7 @@ def test_a_run_on_other_images_does_not_reach_the_manual(folder):
 
 
 @pytest.mark.parametrize("has_package", [True, False])
-def test_the_example_reads_debians_folder_or_asks_keras(folder, has_package, monkeypatch, capsys):
+def test_the_example_reads_debians_folder_or_asks_keras(folder, has_package, monkeypatch, capsys, caplog):
     monkeypatch.setattr(tensorflow().keras.datasets.fashion_mnist, "load_data", lambda: (made_up(200), made_up(20)))
     text = (ROOT / "examples" / "fashion.py").read_text().replace("SHOPS, ROUNDS = 10, 10", "SHOPS, ROUNDS = 3, 1")
     text = text.replace("/usr/share/datasets/fashion-mnist", str(folder if has_package else folder / "missing"))
@@ -96,3 +97,4 @@ def test_the_example_reads_debians_folder_or_asks_keras(folder, has_package, mon
     assert np.array_equal(names["x"][..., 0], made_up(300 if has_package else 200)[0] == 255)
     assert sum(len(labels) for _, labels in names["data"].values()) == len(names["y"])
     assert ("accuracy on the test images: 0." in capsys.readouterr().out) == has_package
+    require_expected_warnings(["examples/fashion.py"] * has_package, caplog.text)

@@ -4,6 +4,7 @@ import runpy
 
 import numpy as np
 import pytest
+from expected_warnings import require_expected_warnings
 from own_keras import DATA, OwnKerasChecks, X
 from own_tasks import EXAMPLES, OwnTask
 
@@ -88,9 +89,10 @@ def test_tensorflow_draws_anew_in_each_round_and_repeats_its_eager_numbers_for_a
     assert eager[3] == eager[1]
 
 
-def test_the_own_keras_example_runs(keras, capsys):
+def test_the_own_keras_example_runs(keras, capsys, caplog):
     runpy.run_path(str(EXAMPLES / "own_keras.py"))
 
+    require_expected_warnings(["examples/own_keras.py"], caplog.text)
     assert float(capsys.readouterr().out.split()[-1]) > 0.75
 
 

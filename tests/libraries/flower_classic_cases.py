@@ -7,6 +7,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from expected_warnings import require_expected_warnings
 from flower_app import CLASSIC, CONFIG, INITIAL, as_script, assert_same, flowers, saved, write_app
 from flwr.client import ClientApp
 from flwr.server.strategy import FedAvg
@@ -216,11 +217,12 @@ def test_a_task_starts_from_the_servers_own_first_parameters(north, tmp_path, ta
     assert [array.tolist() for array in north.model(task, 0).tensors.arrays()] == [[5] * 4, [5]]
 
 
-def test_the_example_prints_what_the_manual_shows(capsys):
+def test_the_example_prints_what_the_manual_shows(capsys, caplog):
     script, page = ROOT / "examples/flower_script.py", (ROOT / "docs/train/flower.md").read_text()
 
     runpy.run_path(str(script))
 
+    require_expected_warnings(["examples/flower_script.py"], caplog.text)
     assert f"{script.read_text()}```\n\n```text\n{capsys.readouterr().out}```" in page
 
 

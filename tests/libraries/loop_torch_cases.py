@@ -8,6 +8,7 @@ import sys
 
 import pytest
 import torch
+from expected_warnings import require_expected_warnings
 from own_tasks import EXAMPLES
 from torch import nn
 
@@ -209,7 +210,8 @@ def test_noise_is_rejected_in_all_ranks_before_joining(ranks):
     assert [own["noisy"] for own in ranks[0]] == ["Start this job without torchrun."] * 2
 
 
-def test_the_loop_example_runs(capsys):
+def test_the_loop_example_runs(capsys, caplog):
     runpy.run_path(str(EXAMPLES / "own_loop.py"))
 
+    require_expected_warnings(["examples/own_loop.py"], caplog.text)
     assert float(capsys.readouterr().out.split()[-1]) > 0.8

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import numpy as np
 import pytest
 import torch
+from expected_warnings import require_expected_warnings
 from network_in_memory import network_in_memory, temporary_network
 from own_tasks import EXAMPLES, OwnTask
 from torch import nn
@@ -324,9 +325,10 @@ def test_unsupported_settings_are_rejected_with_own_code_as_the_remedy():
     assert "class_weight" in raised.value.remedy
 
 
-def test_the_own_pytorch_example_runs(capsys):
+def test_the_own_pytorch_example_runs(capsys, caplog):
     runpy.run_path(str(EXAMPLES / "own_pytorch.py"))
 
+    require_expected_warnings(["examples/own_pytorch.py"], caplog.text)
     lines = capsys.readouterr().out.splitlines()
     assert [line.partition(",")[0] for line in lines] == ["model 1", "model 2", "model 3"]
     assert float(lines[-1].split()[-1]) > 0.75

@@ -7,6 +7,7 @@ from functools import partial
 import numpy as np
 import pytest
 import torch
+from expected_warnings import require_expected_warnings
 from network_in_memory import temporary_network
 from opacus import PrivacyEngine
 from opacus.accountants import RDPAccountant
@@ -383,9 +384,10 @@ def test_another_network_without_the_private_folder_cannot_reproduce_the_noise_o
     assert likeness[2, 3] > 0.999
 
 
-def test_the_example_with_noise_runs(capsys):
+def test_the_example_with_noise_runs(capsys, caplog):
     runpy.run_path(str(EXAMPLES / "own_private.py"))
 
+    require_expected_warnings(["examples/own_private.py"], caplog.text)
     checked, _, accuracy = capsys.readouterr().out.rpartition("accuracy on other patients:")
     assert f"```text\n{checked}accuracy" in (EXAMPLES.parent / "docs/train/differential-privacy.md").read_text()
     assert (checked.startswith("Replacing or removing"), float(accuracy) > 0.8) == (True, True)

@@ -6,6 +6,7 @@ import sys
 from pathlib import Path
 
 import numpy as np
+from expected_warnings import require_expected_warnings
 
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
@@ -78,4 +79,5 @@ def accuracy_of_example(name):
     """Run an example as it is printed, and return the last number of its output."""
     done = subprocess.run([sys.executable, EXAMPLES / name], capture_output=True, text=True, check=False, timeout=500)
     assert done.returncode == 0, done.stderr
+    require_expected_warnings([f"examples/{name}"], done.stderr)
     return float(done.stdout.split()[-1])

@@ -15,10 +15,12 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import cache
 from importlib.util import find_spec
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from expected_warnings import require_expected_warnings
 from waiting import wait_for
 
 from fabric_fl import network
@@ -127,6 +129,13 @@ class Printed(NamedTuple):
         return f"{self.out}\nand to standard error:\n{self.errors}"
 
 
+@cache
+def _programs() -> dict[str, str]:
+    """Return the manual's files as "page/title", by their text."""
+    pages = {file.stem: Page(file.read_text()) for file in sorted(ROOT.glob("docs/*/*.md"))}
+    return {text: f"{name}/{title}" for name, page in pages.items() for title, text in page.files.items()}
+
+
 def _pattern(line: str) -> re.Pattern[str]:
     parts = re.split(f"(…|{_FIGURE})", line)
     for index, part in enumerate(parts):
@@ -182,6 +191,8 @@ class Shell:
         printed = self._printed()
         # `wait` succeeds even if a job has failed.
         assert self._ended.exists() and "Traceback" not in printed.errors, f"{self._commands}\nfailed:\n{printed}"  # noqa: PT018
+        if programs := self._programs_of_the_manual():
+            require_expected_warnings(programs, printed.errors)
         return printed
 
     def run(self, commands: str) -> Printed:
@@ -213,6 +224,13 @@ class Shell:
             printed[step.text] = self.run(step.text)
             self.require_shown(step, by_chance)
         return printed
+
+    def _programs_of_the_manual(self) -> list[str]:
+        """Return the manual's unchanged programs that the last commands have run to their end."""
+        if re.search(r"&\s*$", self._commands, re.MULTILINE) and "wait" not in self._commands:
+            return []
+        files = (self.folder / name for name in re.findall(r"\bpython (\w+\.py)", self._commands))
+        return sorted({_programs().get(file.read_text(), "") for file in files if file.exists()} - {""})
 
     def _has_ended(self) -> bool:
         return self._ended.exists() or self._bash.poll() is not None

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any
 
 import numpy as np
@@ -20,6 +21,7 @@ from fabric_fl.learning.own_code.autodiff import Autodiff, BatchLoss, autodiff_o
 from fabric_fl.learning.own_code.examples import each_batch
 from fabric_fl.learning.own_code.roles import Role
 from fabric_fl.learning.own_code.weights import Weights
+from fabric_fl.learning.quiet import quiet_libraries
 from fabric_fl.learning.seeding import seeded
 from fabric_fl.notices import warn
 
@@ -64,7 +66,7 @@ class HoldoutGradient:
         if not math.isfinite(expected := evaluate()):
             return None
         try:
-            with seeded(0):
+            with seeded(0), quiet_libraries() if self._loss is None else nullcontext():
                 slopes = self._agreeing_gradient(weights, loss, expected)
             _require_complete(weights, slopes)
         except Exception as error:  # noqa: BLE001 - Whatever the model's library raises, differences still work.

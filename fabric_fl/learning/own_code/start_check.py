@@ -47,6 +47,7 @@ class StartCheck:
 
     def __init__(self) -> None:
         self._committed: dict[tuple[int, ...], list[Array]] = {}  # samples, by their array's shape
+        self._ignored: dict[tuple[int, ...], list[Array]] = {}  # the same of local and frozen arrays
         self._seen: WeakValueDictionary[int, Any] = WeakValueDictionary()  # optimizers and Keras models, by `id`
         self._starts: set[bool] = set()  # whether each of them has begun at the committed weights
         self._has_warned = False
@@ -66,7 +67,7 @@ class StartCheck:
             organisation: How the warning names the owner of `fit`.
             log: Where to record the outcome, for the task's `Result`.
         """
-        self._committed, self._starts = _samples_by_shape(committed), set()
+        self._committed, self._ignored, self._starts = _samples_by_shape(committed), {}, set()
         self._seen.clear()
         with _before_keras_epochs(self._note_epoch):
             yield
@@ -76,6 +77,10 @@ class StartCheck:
         if is_replaced and not self._has_warned:
             self._has_warned = True
             warn(logger, "FL-WARN-REPLACED-WEIGHTS", "%s %s", finding(organisation, [number]), _REMEDY)
+
+    def ignore(self, unsent: Iterable[Any]) -> None:
+        """Take a weight with these values for one of these arrays, which are not sent, until `fit` has ended."""
+        self._ignored = _samples_by_shape(array for array in unsent if tuple(np.shape(array)) in self._committed)
 
     def note_step(self, optimizer: Any) -> None:
         """Compare the weights of a PyTorch optimizer with the committed ones, if this is its first step in `fit`."""
@@ -98,8 +103,9 @@ class StartCheck:
     def _compare(self, weights: Iterable[Any]) -> None:
         """Note whether most sampled values are committed ones, unless no weight has one of the task's shapes."""
         equal = compared = 0
-        for shape, samples in _samples_by_shape(w for w in weights if tuple(w.shape) in self._committed).items():
-            committed = np.stack(self._committed[shape])
+        for shape, sampled in _samples_by_shape(w for w in weights if tuple(w.shape) in self._committed).items():
+            committed, ignored = np.stack(self._committed[shape]), self._ignored.get(shape, [])
+            samples = [each for each in sampled if _is_among(each, committed) or not _is_among(each, ignored)]
             casts = _as_each_float_type(committed)
             matches = sorted((int((casts == sample).any(0).sum(1).max()) for sample in samples), reverse=True)
             matches = matches[: len(committed)]  # The others are frozen or local.
@@ -116,6 +122,10 @@ def _samples_by_shape(weights: Iterable[Any]) -> dict[tuple[int, ...], list[Arra
         positions = np.random.default_rng(0).choice(size, min(size, _SAMPLED), replace=False)
         samples[tuple(np.shape(weight))].append(values_at(weight, positions).astype(np.float32))
     return dict(samples)
+
+
+def _is_among(sample: Array, others: Iterable[Array]) -> bool:
+    return any(np.array_equal(sample, other) for other in others)
 
 
 def _as_each_float_type(values: Array) -> Array:

@@ -7,7 +7,6 @@ statistics.
 
 from __future__ import annotations
 
-import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -16,6 +15,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.quiet import quiet_libraries
 from fabric_fl.learning.tff.io_spec import Streamed
 from fabric_fl.learning.tff.model import as_tff_model, make_loss, make_optimizer
 from fabric_fl.learning.tff.runtime import loop, tensorflow
@@ -210,8 +210,7 @@ def _inlined_tff_model(keras_model: Any, loss: str, input_spec: Any) -> Any:
 
     As separate functions, they would lose masks and the losses of activity regularisers.
     """
-    with warnings.catch_warnings():
-        warnings.filterwarnings("ignore", "Batch Normalization contains")  # Our updates include its statistics.
+    with quiet_libraries("Batch Normalization contains"):  # Our updates include its statistics.
         model = as_tff_model(keras_model, loss, input_spec)
     model.get_metrics().clear()  # Nothing reads them, and they would compute the loss again in each step.
     for name in ("forward_pass", "predict_on_batch"):

@@ -26,6 +26,7 @@ from fabric_fl.learning.fingerprint import Probe, fixed_numbers
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.defaults import MAX_UNITS
 from fabric_fl.learning.models.description import ModelDescription, ModelRequest
+from fabric_fl.learning.quiet import quiet_libraries
 from fabric_fl.learning.seeding import restoring_generators
 from fabric_fl.learning.torch import KIND
 from fabric_fl.learning.torch.losses import LOSSES
@@ -189,6 +190,7 @@ class TaskModule:
             known.update(memoryview(part.detach().cpu().contiguous().reshape(-1).view(torch.uint8).numpy()))
         return known.hexdigest()
 
+    @quiet_libraries()
     def probe_outputs(self, probe: Probe) -> Array:
         """Return the module's outputs for fixed test inputs and fixed trained weights, to compare it with others.
 

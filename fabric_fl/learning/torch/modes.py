@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from fabric_fl.notices import warn
@@ -43,9 +45,10 @@ def kept_in_evaluation(net: Any) -> tuple[str, ...]:
 
 
 def warn_of_unclear_modes(net: Any) -> None:
-    """Warn of a BatchNorm or dropout whose mode in training may not be the one that the module's owner expects."""
+    """Warn of dropout in an earlier result that is frozen inside a new module, and may be meant to evaluate."""
     layers, ours = dict(net.named_modules()), _switched_layers(net) if net.training else []
-    if switched := [name for name in ours if _learns_statistics(layers[name]) or _is_dropout(layers[name])]:
+    is_frozen = not any(weight.requires_grad for name in ours for weight in layers[name].parameters(recurse=False))
+    if is_frozen and (switched := [name for name in ours if _is_dropout(layers[name])]):
         warn(
             logger,
             "FL-WARN-LAYER-MODE",
@@ -53,14 +56,30 @@ def warn_of_unclear_modes(net: Any) -> None:
             "mode, call its `eval()` in `fit`.",
             switched[0],
         )
-    if stuck := [name for name in kept_in_evaluation(net) if _learns_statistics(layers.get(name))]:
-        warn(
-            logger,
-            "FL-WARN-LAYER-MODE",
-            "The layer %r is in evaluation mode, so its weights are trained, but its running statistics stay as they "
-            "are. If you have not chosen that, call your module's `train()` first.",
-            stuck[0],
-        )
+
+
+@contextmanager
+def warning_of_stuck_statistics(net: Any, kept: Collection[str]) -> Iterator[None]:
+    """Warn if a block trains the weights of a BatchNorm among the `kept` layers, but not its running statistics."""
+    layers = dict(net.named_modules()) if kept else {}
+    watched = {name: layers[name] for name in kept if _learns_statistics(layers.get(name))}
+    before = {name: _weights_and_mean(layer) for name, layer in watched.items()}
+    yield
+    for name, layer in watched.items():
+        (old_weights, old_mean), (weights, mean) = before[name], _weights_and_mean(layer)
+        if weights != old_weights and mean == old_mean:
+            warn(
+                logger,
+                "FL-WARN-LAYER-MODE",
+                "The layer %r is in evaluation mode, so its weights are trained, but its running statistics stay as "
+                "they are. If you have not chosen that, call your module's `train()` before you pass it.",
+                name,
+            )
+            return
+
+
+def _weights_and_mean(layer: Any) -> tuple[list[Any], list[Any]]:
+    return [weight.tolist() for weight in layer.parameters()], layer.running_mean.tolist()
 
 
 def _switched_layers(net: Any) -> list[str]:

@@ -14,6 +14,7 @@ from fabric_fl.learning import step_check
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.models.description import ModelDescription
+from fabric_fl.learning.quiet import quiet_libraries
 from fabric_fl.learning.tff.unwrap import is_from
 from fabric_fl.learning.torch.losses import LOSSES
 from fabric_fl.learning.torch.model import TaskModule, outputs_of
@@ -24,6 +25,7 @@ from fabric_fl.learning.torch.trainer import make_optimizer
 logger = logging.getLogger(__name__)
 
 
+@quiet_libraries()
 def require_same_training(
     net: Any, loss: Any, optimizer: Any, described: ModelDescription, fields: Mapping[str, Any]
 ) -> None:

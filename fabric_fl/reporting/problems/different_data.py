@@ -12,6 +12,7 @@ from statistics import median
 
 from fabric_fl.aggregation.millionths import COMPARED_MODEL, FEWEST_COMPARED, OWN_ADVANTAGE, examples_in, metric_values
 from fabric_fl.ledger.display_names import called
+from fabric_fl.reporting.problems.chance import suits_the_others
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.measurements import USUAL_CAUSES, how_to_correct
 from fabric_fl.reporting.problems.problem import TaskProblem
@@ -53,7 +54,7 @@ def different_data(evidence: Evidence) -> Iterator[TaskProblem]:
     least = _CLASSIFIER_ADVANTAGE if "accuracy" in published[member] else _OTHER_ADVANTAGE
     if leads[member] <= _LEAD or roots[member] * advantages[member] <= least:
         return
-    if _above_others(logarithms, member) < math.log(_LOWEST_LOSS):
+    if _above_others(logarithms, member) < math.log(_LOWEST_LOSS) or suits_the_others(member, evidence.compared):
         return
     finding = (
         f"For model {COMPARED_MODEL}, the data of " + called(member) + " seemed to differ from the others': its own "

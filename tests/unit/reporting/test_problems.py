@@ -164,6 +164,31 @@ def test_a_clearly_worse_model_is_a_problem_only_if_it_is_the_last(losses, kinds
 
 
 @pytest.mark.parametrize(
+    ("others", "own_score", "expected"),
+    [((100, 101), -30, [3]), ((100, 500), -30, []), ((100, 500), 600, [3]), ((100, 120), -900, [3])],
+    ids=["the others are alike", "the others differ as much", "its records differ", "the harm is great"],
+)
+def test_one_round_calls_a_member_harmful_only_if_chance_does_not_explain_it(others, own_score, expected):
+    scores = np.broadcast_to(1000 * np.array([*others, min(own_score, -30)]), (3, 2, 3)).copy()
+    scores[2, :, 2] = 1000 * own_score
+    run = Run([800] * 3, [200] * 3, [Measured([encode_metrics({"loss": 1})] * 3, scores)])
+
+    (problems,) = problems_by_round(run, is_masked=False)
+
+    assert named(problems, "harmful") == expected
+
+
+@pytest.mark.parametrize(("score", "expected"), [(900, [3]), (1100, [])])
+def test_the_data_of_a_member_whose_update_is_best_for_all_do_not_differ(score, expected):
+    rounds = [Measured([encode_metrics({"loss": 1})] * 3, np.broadcast_to([1000, 1000, score], (3, 2, 3)))] * 3
+    rounds[2] = rounds[2]._replace(advantages=[0, 0, 50])
+
+    *_, problems = problems_by_round(Run([800] * 3, [200] * 3, rounds), is_masked=False)
+
+    assert named(problems, "data-differ") == expected
+
+
+@pytest.mark.parametrize(
     ("harmful", "rounds", "loss", "is_suggested"),
     [(2, 2, 1, False), (3, 3, 1, True), (3, 5, 1, True), (3, 6, 1, False), (1, 1, 3, True)],
 )

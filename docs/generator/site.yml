@@ -72,6 +72,7 @@ nav:
       - train/secure-aggregation.md
       - train/differential-privacy.md
       - train/poisoning.md
+      - train/own-algorithm.md
       - train/guard.md
       - train/mistakes.md
       - train/pay.md

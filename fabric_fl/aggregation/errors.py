@@ -14,7 +14,14 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from fabric_fl.errors import FabricFLError
-from fl_chaincode.specification import GROUP_INCOMPLETE, KRUM_EXCLUDED, MASK_SUM_INVALID, NORM_EXCEEDED, TOO_LONG
+from fl_chaincode.specification import (
+    GROUP_INCOMPLETE,
+    KRUM_EXCLUDED,
+    MASK_SUM_INVALID,
+    NO_REPORT,
+    NORM_EXCEEDED,
+    TOO_LONG,
+)
 
 SIZE = "FL-BLOB-SIZE"
 HEADER = "FL-BLOB-HEADER"
@@ -28,8 +35,10 @@ BOUND = "FL-BLOB-BOUND"
 Its sender should check its trainer. If such values are intended, create a task with a larger `quantisation.bound`.
 """
 
-REFUSALS = (SIZE, HEADER, BOUND, NORM_EXCEEDED, TOO_LONG, KRUM_EXCLUDED, GROUP_INCOMPLETE, MASK_SUM_INVALID)
+REFUSALS = (SIZE, HEADER, BOUND, NORM_EXCEEDED, TOO_LONG, NO_REPORT, KRUM_EXCLUDED, GROUP_INCOMPLETE, MASK_SUM_INVALID)
 """Rejection codes for an attestation's `refused`. They are part of the result, so all validators must agree on them."""
+
+RULE_GUIDE = "`fabric-fl docs own-algorithm`"
 
 
 class BlobError(FabricFLError):
@@ -84,4 +93,21 @@ class WorkerError(FabricFLError):
     code = "FL-WORKER-FAILED"
     remedy = (
         "The process's standard error has the reason, often a lack of memory. Then start it again: nothing is lost."
+    )
+
+
+class RuleError(FabricFLError):
+    """A task's own rule was not given, is not the task's, or cannot be used in this way."""
+
+    code = "FL-OWN-RULE"
+    remedy = f"See {RULE_GUIDE}."
+
+
+class RuleFailedError(RuleError):
+    """A task's own rule has raised an exception, or has not returned a finite factor for each update."""
+
+    code = "FL-OWN-RULE-FAILED"
+    remedy = (
+        "Correct the rule, and create another task with it. `create_task(ID, {'from': TASK}, aggregation=…)` continues "
+        "from the last model."
     )

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from fabric_fl.aggregation import AggregationError, AggregationResult, BlobFile, RoundInputs, aggregate
+from fabric_fl.aggregation.errors import RuleError
 from fabric_fl.audit.recomputation import TaskInputs, round_inputs
 from fabric_fl.blobs import BlobReader
 from fabric_fl.errors import FabricFLError
@@ -21,7 +22,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.models import CommittedModels
 from fl_chaincode.records import COMMITTED, Task
-from fl_chaincode.specification import TOO_LONG
+from fl_chaincode.specification import OWN_RULE, TOO_LONG
 
 
 @dataclass(frozen=True)
@@ -73,6 +74,11 @@ def rebuild_without(
     task = ledger.task(task_id)
     left_out = {organisation} if isinstance(organisation, str) else set(organisation)
     _require_trainers(task, left_out)
+    if task.aggregation.rule == OWN_RULE:
+        raise RuleError(
+            f"the models of {task.id} cannot be rebuilt, because the factors of its own rule depend on all updates",
+            remedy="Train a new model without that organisation.",
+        )
     committed = [round_ for round_ in ledger.rounds(task_id) if round_.status == COMMITTED]
     if not committed:
         raise FabricFLError(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import tempfile
 from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -26,39 +25,25 @@ def show_values(session: Session, task_id: str, number: int, holdout: Path, out:
     Raises:
         FabricFLError: The round is not committed or has too many updates, or blobs or examples cannot be read.
     """
-    from fabric_fl.aggregation import AggregationWorker, ModelBlob
-    from fabric_fl.audit.recomputation import TaskInputs, round_inputs
+    from fabric_fl.aggregation import AggregationWorker
+    from fabric_fl.audit.round_shapley import RoundShapley
     from fabric_fl.cli.support.dataset import trainer_for
-    from fabric_fl.learning import TrainingTask
-    from fabric_fl.ledger.weights import Weights
-    from fabric_fl.models import CommittedModels
+    from fabric_fl.learning import ModelError, TrainingTask
+    from fabric_fl.learning.registry import kind_of
     from fabric_fl.reporting.pay_sentences import points
-    from fabric_fl.scoring import shapley_round
-    from fabric_fl.scoring.shapley import require_few_players
 
-    ledger = session.ledger
-    task, round_ = ledger.task(task_id), _require_committed_round(session, task_id, number)
-    models = CommittedModels(ledger, session.reader, task, patience=0)
-    included = models.record(round_.j).included
-    weights = Weights(ledger, task_id)
-    # With secure aggregation, only a group's sum is known, so each group is one player, named after its first member.
-    groups = {min(group): tuple(sorted(group)) for group in weights.of(round_)}
-    require_few_players(sum(group in included for group in groups) or len(included))
+    task, round_ = session.ledger.task(task_id), _require_committed_round(session, task_id, number)
+    computation = RoundShapley(session.ledger, session.reader, task, round_)
+    if kind_of(task.model.kind).own_code:
+        raise ModelError(
+            f"{task_id} holds only weights, so its Shapley values need your model and your `evaluate`",
+            code="FL-MODEL-KIND",
+            remedy=f"In your program, call `me.shapley({task_id!r})` after `train`. See `fabric-fl docs scoring`.",
+        )
     trainer, training = trainer_for(task.model.kind, holdout, holdout), TrainingTask.from_spec(task)  # only evaluates
-
-    def loss(model: ModelBlob) -> float:
-        return trainer.evaluate(training, model)["loss"]
-
-    with (
-        closing(trainer),
-        AggregationWorker() as worker,
-        tempfile.TemporaryDirectory(prefix="fabric-fl-shapley-") as folder,
-    ):
-        start = models.files(round_.j - 1)
-        means = TaskInputs(task, models, session.reader, models.layout(0), weights)
-        updates = ledger.updates(task_id, round_.number)
-        inputs = round_inputs(means, round_, updates, included, (start.model, start.state))
-        shares = shapley_round(inputs, included, worker.aggregate, loss, Path(folder))
+    with closing(trainer), AggregationWorker() as worker:
+        shares = computation.values(worker, lambda model: trainer.evaluate(training, model)["loss"])
+    groups = computation.groups
     gained = sum(shares.values())
     value = {
         "task": task_id,

@@ -47,4 +47,4 @@ def quiet_libraries(beginning: str = "") -> Iterator[None]:
             logger.removeFilter(own)
         for each in (filters, warnings.filters):
             with suppress(ValueError):
-                each.remove(entry)
+                each.remove(entry)  # type: ignore[union-attr]

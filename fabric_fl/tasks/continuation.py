@@ -15,6 +15,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, next_groups
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.inheritance import inheritable_fields
+from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Lengths, Task
 from fl_chaincode.specification import narrow_bits
@@ -65,6 +66,7 @@ def next_task(
     if not trainers or not validators:
         raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
     spec = inheritable_fields(task)
+    require_no_own_rule(spec)
     left = max(1, task.rounds - head.j)
     spec |= {
         "id": name,

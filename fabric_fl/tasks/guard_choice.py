@@ -72,7 +72,7 @@ def inherited_lengths(earlier: Task, lengths: Lengths | None, spec: Mapping[str,
 
 def _is_possible(spec: Mapping[str, Any]) -> bool:
     rule = ROBUST.get(str(spec["aggregation"].get("rule"))) if isinstance(spec["aggregation"], dict) else None
-    return not spec.get("masking") and rule is not None and rule.weighted
+    return not spec.get("masking") and rule is not None and rule.allows_guard
 
 
 def is_guard_default(spec: Mapping[str, Any]) -> bool:

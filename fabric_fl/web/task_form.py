@@ -26,6 +26,7 @@ from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
+from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, NO_DEADLINE, RECOMMENDED_SCORING, default_min_updates
 from fabric_fl.tasks.taskfile import TaskDraft
@@ -101,6 +102,7 @@ def draft_from_form(
     """
     rule, scoring = values.get("rule", "none"), values.get("scoring", RECOMMENDED_SCORING["rule"])
     like: dict[str, Any] = json.loads(values.get("like") or "{}")
+    require_no_own_rule(like)
     spec: dict[str, Any] = {"schema": 1, "quantisation": FIELDS["quantisation"].default, **like}
     spec.pop("sponsor", None)
     spec.pop("series", None)  # a copy of a repeated analysis starts a new series

@@ -15,10 +15,11 @@ from fl_chaincode.canonical import H
 from fl_chaincode.codec import Record
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
 from fl_chaincode.memory import MemoryLedger, Transaction
-from fl_chaincode.records import ACTIVE, Entry, Lengths, Participant, Supply
+from fl_chaincode.records import ACTIVE, Entry, Lengths, Participant, RuleOutput, Supply
 
 EVERY_ROLE = "trainer,validator,coordinator,auditor,admin"
 ORG1, ORG2, ORG3, ORG4, ORG5 = ORGANISATIONS
+OWN_RULE = {"rule": "own", "name": "fednova", "trial": H("its factors")}
 
 
 def examples(count: int, **others: Any) -> settings:
@@ -221,6 +222,7 @@ class Scenario:
         new: Mapping[str, int] | None = None,
         openings: Sequence[Mapping[str, Any]] = (),
         lengths: Mapping[str, Any] | None = None,
+        rule_output: Mapping[str, Any] | None = None,
     ) -> dict[str, Any]:
         """What an organisation attests; `wrong` makes its sum another one."""
         round_ = self.round(number, task)
@@ -239,7 +241,16 @@ class Scenario:
             "attempt": attempt,
             "version": version,
             "result": result_digest(
-                task, number, attempt, base, took, outcast, model, state, lengths and Lengths.from_json(lengths)
+                task,
+                number,
+                attempt,
+                base,
+                took,
+                outcast,
+                model,
+                state,
+                lengths and Lengths.from_json(lengths),
+                rule_output and RuleOutput.from_json(rule_output),
             ),
             "included": took,
             "refused": outcast,
@@ -250,6 +261,7 @@ class Scenario:
             "score_commitment": commitment,
             "openings": list(openings),
             **({} if lengths is None else {"lengths": lengths}),
+            **({} if rule_output is None else {"rule_output": rule_output}),
         }
 
     def attest(self, who: str, number: int, task: str = TASK, **deviation: Any) -> dict[str, Any]:

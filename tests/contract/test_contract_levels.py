@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, argument, caller, examples
+from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, OWN_RULE, TASK, Scenario, argument, caller, examples
 from every_call import call_everything
 from hypothesis import given
 from hypothesis import strategies as st
@@ -86,6 +86,7 @@ def test_a_call_that_differs_from_an_earlier_level_shows_a_higher_one_in_the_rea
 
     market = Compared(4)
     call_everything(market)
+    market.create(id="own", trainers=[ORG1], validators=[ORG1], q=1, k=1, min_updates=1, aggregation=OWN_RULE)
     market.call(ORG1, "consortium:Vote", motion("remove", ORG3, "out"))
     market.call(ORG1, "consortium:Vote", motion("close", "consortium", "closing"))
     assert market.differing > (0 if level else 5)

@@ -54,7 +54,7 @@ def test_a_frozen_backbone_in_training_mode_is_a_problem_until_it_is_corrected(t
         network["North"].create_task("t", fl.weights_of(build), rounds=2)
         result = network.train("t", dict.fromkeys(NAMES, DATA), model=build, fit=corrected_in_round_two)
 
-    assert codes(caplog) == 3 * [FROZEN]
+    assert codes(caplog) == [FROZEN]
     problems = {each.members[0]: each for each in result.problems if each.kind == "frozen-statistics"}
     assert {name: each.is_current for name, each in problems.items()} == {"North": True, "South": False, "East": False}
     assert "'backbone.1'" in problems["North"].finding
@@ -182,7 +182,7 @@ def test_a_holdout_that_changes_between_reads_gets_a_warning(tmp_path, caplog, d
         )
         metrics = network["North"].ledger.find_settlement("t", 1).metrics
 
-    assert codes(caplog).count(CHANGING) == 3 * is_warned
+    assert codes(caplog).count(CHANGING) == is_warned
     assert ("unrelated.changing-holdout" in metrics) == is_published
     assert [*result.history[-1]["mean"]] == ["loss"]
     assert sys.getprofile() is None

@@ -212,7 +212,7 @@ def test_running_statistics_that_differ_are_not_reported(tmp_path, caplog, is_tr
 
     task.update(DATA, model=net, fit=step)
 
-    assert not caplog.text
+    assert "DIFFERENT-ARRAYS" not in caplog.text
 
 
 # Evaluation mode
@@ -254,11 +254,18 @@ def test_the_layers_of_a_result_train_inside_a_new_module_unless_its_owner_choos
     assert dropouts_in_fit(tmp_path, chosen) == (True, False)
     assert not caplog.text
     assert dropouts_in_fit(tmp_path, usual) == (False, True)
+    assert not caplog.text
+    frozen = nn.Sequential(*trainer.module(task.training, task.initial).requires_grad_(False), nn.Linear(4, 2))
+    assert dropouts_in_fit(tmp_path, frozen) == (False, True)
     assert "such as '1', are in training mode" in caplog.text
 
 
-def test_a_trained_normalisation_in_evaluation_mode_is_warned_of(caplog):
-    fl.weights_of(nn.Sequential(nn.BatchNorm1d(4).eval(), nn.Linear(4, 2)))
+def test_a_trained_normalisation_in_evaluation_mode_is_warned_of(tmp_path, caplog):
+    net = nn.Sequential(nn.BatchNorm1d(4).eval(), nn.Linear(4, 2))
+    task = OwnTask(tmp_path, net)
+    assert not caplog.text
+
+    task.update(DATA, model=net, fit=step)
 
     assert "its running statistics stay as they are" in caplog.text
 

@@ -1,12 +1,32 @@
 """The exact codes that each program of the manual and of `examples/` prints. The tests that run them compare these."""
 
-import os
 import re
 
 from fabric_fl.notices.codes import GROUPS
 
-PLAIN = "NOT-MASKED"
-EXPECTED = {}
+_WITHOUT_MASKS = (
+    "early-stopping/stop.py",
+    "examples/digits.py",
+    "examples/own_keras.py",
+    "examples/own_loop.py",
+    "examples/own_pytorch.py",
+    "models/digits.py",
+    "own-algorithm/neighbours.py",
+    "own-algorithm/with_rule.py",
+    "own-code/digits.py",
+    "own-code/wine.py",
+    "study-rules/simulate.py",
+    "tutorial-keras/create.py",
+    "tutorial-pytorch/simulate.py",
+    "verification/evidence.py",
+)
+EXPECTED = {program: {"NOT-MASKED"} for program in _WITHOUT_MASKS} | {
+    "examples/fashion.py": {"NOT-MASKED", "EQUAL-RECORDS"},  # The test's made-up images repeat.
+    "examples/flower_script.py": {"NOT-MASKED", "FLOWER-TRIAL-MODELS"},
+    "guard/unscaled.py": {"NOT-MASKED", "LEFT-OUT"},
+    "mistakes/mistake.py": {"MISFIT"},
+    "tutorial-keras/mistake.py": {"HARMFUL", "MISFIT"},
+}
 """By program, as "page/title" or "examples/name". Any other program prints none."""
 
 _BY_CHANCE = {
@@ -22,7 +42,4 @@ def require_expected_warnings(programs, printed):
     """Compare the codes in what some programs have printed together with those that are expected of them."""
     expected = {code for program in programs for code in EXPECTED.get(program, ())}
     codes = set(re.findall(r"\[FL-WARN-([A-Z-]+)\]", printed))
-    if os.environ.get("WLOG"):
-        open(os.environ["WLOG"], "a").write(f"{programs} {sorted(codes)}\n")
-        return
     assert codes - (_BY_CHANCE - expected) == expected, f"{programs} printed:\n{printed}"

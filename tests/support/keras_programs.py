@@ -214,7 +214,7 @@ class KerasProgramChecks:
 
         assert task.model.kind == "keras"
         assert result.model.get_weights()[0].item() == pytest.approx((1 + 1.5) * (1 / 2 + 1 / 4))
-        assert "because you pass `callbacks`" in caplog.text
+        assert "FL-WARN-KERAS-FIT" not in caplog.text  # Without masks, nothing is lost.
         assert "DIFFERENT-LAYERS" not in caplog.text
 
     def test_members_with_and_without_callbacks_measure_as_keras_does(self, keras, me, tmp_path, caplog):

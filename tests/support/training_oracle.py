@@ -53,7 +53,7 @@ class Federation:
         self._own = dict.fromkeys(data, self.w)
         self._correction = {member: np.zeros(13) for member in data}
         self._largest_weight = dict.fromkeys(data, 0.0)
-        self._before = self.w
+        self._before, self._squares = self.w, 0.0
         self._m, self._v = np.zeros(13), np.full(13, float(task["server"].get("initial_preconditioner_value", 0)))
 
     def run_round(
@@ -155,6 +155,9 @@ class Federation:
         every = range(len(updates))
         if rule in ("none", "norm-bound"):
             return every, np.average(updates, 0, weights)
+        if rule == "own":  # `damped` of own_rules.py
+            self._squares += (updates**2).sum()
+            return every, np.average(updates, 0, np.sqrt(weights)) / (1 + self._squares)
         if rule == "median":
             return every, np.median(updates, axis=0)
         if rule == "trimmed-mean":

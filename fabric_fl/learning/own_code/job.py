@@ -11,6 +11,7 @@ from typing import Any, NoReturn, Self
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.optimizers import settings_of
+from fabric_fl.learning.own_code.updates import Updates, no_updates
 from fabric_fl.learning.task_config import Scalar, config_of
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.notices import warn
@@ -49,7 +50,8 @@ class Job:
         penalty: Returns the term that FedProx or SCAFFOLD adds to each step's loss; 0 if the task has neither.
         data: The organisation's training data, without any held-out examples.
         organisation: The organisation's registered name.
-        log: Records training metrics, as in `job.log(train_loss=0.3)`. They stay in the organisation.
+        log: Records training metrics, as in `job.log(train_loss=0.3)`. They stay in the organisation, unless the
+            task's own rule names them as `reports`.
         private: In a task with `privacy`, `job.private(model, optimizer, data)` returns the optimizer and the batches
             with which a PyTorch loop is differentially private.
         examples: The number of training examples, in a task from `weights_of`; otherwise 0.
@@ -60,6 +62,8 @@ class Job:
         batches: `job.batches()` yields the positions in `data` of each step's examples, as an array. They follow the
             task's `batch_size` and its `steps` or `epochs`, and are shuffled with `seed`.
         rounds: The task's number of rounds, which is the last `round` unless the task stops early.
+        updates: `job.updates()` returns the single updates in the model from which this round starts, like
+            `Participant.updates`.
     """
 
     epochs: int
@@ -81,6 +85,7 @@ class Job:
     steps: int | None = None
     batches: Callable[[], Iterator[Array]] = field(default=lambda: iter(()), repr=False)
     rounds: int = 1
+    updates: Callable[[], Updates] = field(default=no_updates, repr=False)
 
     @classmethod
     def of(cls, task: TrainingTask, seed: int, device: Any = None, count: int = 0, **own: Any) -> Self:

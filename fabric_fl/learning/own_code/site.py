@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
+from fabric_fl.learning.own_code.updates import Updates, UpdateSource, no_updates
 from fabric_fl.learning.torch.loader_workers import DEAD_WORKER_REMEDY, is_dead_worker
 
 
@@ -22,12 +23,18 @@ class Site:
         metrics: The local log of the metrics that are not sent to the ledger.
         holdouts: The stored list of duplicate records that the organisation has held out, so that they stay held out.
         local: The store for the model's arrays that are declared local, so that they survive a restart.
+        updates: Reads the updates of the task's committed models.
     """
 
     name: str
     metrics: LocalMetrics
     holdouts: HoldoutMemory | None = None
     local: LocalState | None = None
+    updates: UpdateSource | None = None
+
+    def updates_in(self, number: int) -> Updates:
+        """Return the updates in a committed model; none if the organisation trains alone."""
+        return no_updates() if self.updates is None else self.updates.of(number)
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:

@@ -82,6 +82,10 @@ class StartCheck:
         """Take a weight with these values for one of these arrays, which are not sent, until `fit` has ended."""
         self._ignored = _samples_by_shape(array for array in unsent if tuple(np.shape(array)) in self._committed)
 
+    def excuse(self) -> None:
+        """Accept any start in this call of `fit`, because it builds on the single updates and not on their mean."""
+        self._starts.add(True)
+
     def note_step(self, optimizer: Any) -> None:
         """Compare the weights of a PyTorch optimizer with the committed ones, if this is its first step in `fit`."""
         if self._is_new(optimizer):

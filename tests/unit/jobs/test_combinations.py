@@ -15,6 +15,7 @@ import grpc
 import independent_round
 import numpy as np
 import pytest
+from own_rules import damped
 from processor import patience_s
 from soaking import times
 from training_oracle import TENSORS, Federation, gradient
@@ -31,7 +32,7 @@ from fabric_fl.jobs import patience, signs_of_life
 from fabric_fl.learning import describe_mlp, make_update
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
-from fl_chaincode.specification import ALGORITHMS, RULES, SCORING, STEPS
+from fl_chaincode.specification import ALGORITHMS, ROBUST, SCORING, STEPS
 from hlf.gateway.errors import CommitStatusError, EvaluateError
 
 pytestmark = pytest.mark.soak
@@ -40,7 +41,7 @@ SWITCHES = ("masks", "sampling", "decay", "own", "unequal", "clipping", "absence
 OPTIONS = {
     "algorithm": (None, "fedprox", "scaffold"),
     "server": ("fedavg", "fedavgm", "fedadagrad", "fedadam", "fedyogi"),
-    "rule": ("none", "norm-bound", "median", "trimmed-mean", "krum", "multi-krum"),
+    "rule": ("none", "norm-bound", "median", "trimmed-mean", "krum", "multi-krum", "own"),
     "sending": ("sealed", "in two steps"),
     "scoring": ("merit", "standing", "leave-one-out", "none"),
     "bits": (None, 8, 16),
@@ -58,7 +59,9 @@ FORBIDDEN = [
     (("scoring", "leave-one-out"), ("bits", 16)),
     (("masks", True), ("guard", True)),
     (("bits", 16), ("guard", True)),
-    *((("rule", rule), ("guard", True)) for rule in OPTIONS["rule"][2:]),
+    *((("rule", rule), ("guard", True)) for rule in OPTIONS["rule"][2:-1]),
+    (("rule", "own"), ("masks", True)),
+    (("rule", "own"), ("bits", 16)),
 ]
 PLAINEST = {name: values[0] for name, values in OPTIONS.items()}
 HARDEST = [
@@ -159,6 +162,7 @@ class Trial:
         self.ledger = self._chain.client(self.members[0])
         self._fatal = draw.choice(("trained", "journaled", "submitted", "aggregated", "attested", "committed"))
         self.trained = []
+        self.rule = damped if case["rule"] == "own" else None
         self.mishaps = {name for name in ("absence", "restart", "outage", "slow") if case[name]}
         self.slow = None
         self.line, self.others = Line(down=50_000, breaks_after=5_000), self.stores
@@ -184,7 +188,7 @@ class Trial:
         fields = {
             "rounds": ROUNDS,
             "training": training,
-            "aggregation": rule,
+            "aggregation": self.rule or rule,
             "sending": case["sending"],
             "bits": case["bits"],
             "guard": case["guard"],
@@ -229,7 +233,7 @@ class Trial:
         holdout = examples(self.members.index(member) + 12, 30)
         try:
             with self.participant(member) as me:
-                return me.train(TASK, self.data[member], holdout=holdout, stop=stop)
+                return me.train(TASK, self.data[member], holdout=holdout, rule=self.rule, stop=stop)
         except KilledError:
             return self._job(member, stop)
 
@@ -328,18 +332,19 @@ def test_a_task_gives_the_oracles_models_keeps_all_tokens_and_passes_the_audit(
             member: tokens for member, tokens in paid.items() if tokens
         }
 
-    replay = replay_task(ledger, BlobReader(BlobStore(tmp_path / "auditor"), trial.stores), TASK, tmp_path / "replay")
+    reader = BlobReader(BlobStore(tmp_path / "auditor"), trial.stores)
+    replay = replay_task(ledger, reader, TASK, tmp_path / "replay", rule=trial.rule)
     assert replay.identical, replay
 
 
 def test_options_cover_all_that_the_contract_supports():
-    known = {"algorithm": (None, *ALGORITHMS), "server": STEPS, "rule": RULES, "scoring": SCORING}
+    known = {"algorithm": (None, *ALGORITHMS), "server": STEPS, "rule": ROBUST, "scoring": SCORING}
     assert {name: set(OPTIONS[name]) for name in known} == {name: set(values) for name, values in known.items()}
 
 
 @pytest.mark.parametrize("pair", FORBIDDEN, ids=lambda pair: name_of(dict(pair)))
 def test_each_forbidden_pair_of_options_is_rejected(pair, tmp_path, worker):
-    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING|choose bits|the guard"):
+    with pytest.raises(FabricFLError, match=r"scaffold needs|FL-TASK-MASKING|choose bits|the guard|masking hides"):
         Trial(PLAINEST | dict(pair), tmp_path, worker).create()
 
 

@@ -39,12 +39,12 @@ _OF_TABLE = {
     REPEATED_ROWS: {"exclude": "copies of a row are excluded", "include": "equal rows count as different records"},
     ROWS: {
         "counts": "each row stands for as many records as its count says",
-        "visits": "the rows of one patient are combined into one record",
+        "visits": "the rows of one person are combined into one record",
         "records": "each row is one record",
     },
     SEVERAL_ROWS: {
-        "periods": "a patient's rows are successive periods",
-        "parallel": "a patient's rows count as parallel observations",
+        "periods": "a person's rows are successive periods",
+        "parallel": "a person's rows count as parallel observations",
     },
     DAY_NUMBERS: {
         "excel": "dates are days since 1900, as in Excel",
@@ -88,9 +88,9 @@ _OF_PLACEHOLDER = {
     "other": "“{kind}” in {name} counts as the level for all other words",
 }
 _OF_POPULATION = {
-    "yes": "some are patients of {kind}, so the analyses are compared",
-    "no": "none are patients of {kind}",
-    "unknown": "some may be patients of {kind}, so the analyses are compared",
+    "yes": "some are also in {kind}, so the analyses are compared",
+    "no": "none are in {kind}",
+    "unknown": "some may also be in {kind}, so the analyses are compared",
 }
 _CODE = re.compile(r"-?[0-9]{1,15}(\.[0-9]{1,9})?")
 

@@ -14,7 +14,7 @@ from decimal import Decimal
 from fabric_fl.data.words import word_of
 
 ROUNDED = (
-    "is a long number that a spreadsheet has rounded, so that different patients get the same one: export the table "
+    "is a long number that a spreadsheet has rounded, so that different people get the same one: export the table "
     "again, with this column as text"
 )
 """Why a cell such as 1.23457E+11 identifies no patient."""

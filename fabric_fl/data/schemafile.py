@@ -93,7 +93,7 @@ def _group(place: Field, headers: dict[str, str]) -> Group:
         if name in headers:
             raise place.error(
                 f"the header {name!r} stands for the column {headers[name]!r}, which the model reads: name the column "
-                "that identifies patients or machines, and no other"
+                "that identifies people or machines, and no other"
             )
     return group
 

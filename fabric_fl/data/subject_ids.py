@@ -125,7 +125,7 @@ class UndeclaredIdColumn:
             return None
         return (
             f"{self._header} has the same value in several records, and the schema names no group: records of one "
-            "patient or machine can be both trained on and held out. "
+            "person or machine can be both trained on and held out. "
             f"Ask the creator to write {group_line(self._header)} into the schema"
         )
 

@@ -250,7 +250,7 @@ def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path, resu
         luke.adds(cancer_table(tmp_path, 3))
         luke.answers("randomised?", "Yes, this was a trial")
         luke.answers("Which is the control group?", "observation")
-        luke.answers("also in an earlier question?", "No, these are other patients")
+        luke.answers("also in an earlier question?", "No, these are other people")
         luke.types("Whom are these records about?", "Women with breast cancer")
         luke.opens("Next: choose organisations")
         luke.opens("Send the question")
@@ -264,7 +264,7 @@ def test_three_hospitals_get_a_result_and_a_fourth_joins_and_asks(tmp_path, resu
             manager.takes_part(cancer_table(tmp_path, site))
             manager.reads("Match your columns")
             if manager.page.get_by_role("group", name="Adults with HIV").count():  # unless the tables show it
-                manager.answers("Adults with HIV", "these are other patients")
+                manager.answers("Adults with HIV", "these are other people")
                 manager.opens("Continue")
             manager.opens("Request approval" if manager is doctor else "Take part")
         approve(officer)

@@ -59,7 +59,7 @@ class OwnRules:
             DataError: There are too many such patients (FL-DATA-ALONE).
         """
         if self.alone is not None and alone > self.alone:
-            who = "1 of your patients is" if alone == 1 else f"{alone:,} of your patients are"
+            who = "1 person in your table is" if alone == 1 else f"{alone:,} people in your table are"
             raise DataError(
                 f"{who} unique in their combination of properties in {task}, and your participant.json allows "
                 f"{self.alone or 'nobody'}",

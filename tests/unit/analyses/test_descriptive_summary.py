@@ -47,7 +47,7 @@ def described(patients):
 def test_means_shares_and_correlations_are_those_of_the_pooled_records(described):
     _, report, people = described
     told = {record["term"]: record for record in report.records}
-    assert report.title == "450 records of 3 organisations. The number of excluded patients was not recorded."
+    assert report.title == "450 records of 3 organisations. The number of excluded people was not recorded."
     assert told["pressure"]["mean"] == pytest.approx(people.pressure.mean(), rel=1e-10)
     assert told["pressure"]["deviation"] == pytest.approx(people.pressure.std(), rel=1e-10)
     assert (told["pressure"]["known"], told["pressure"]["missing"]) == (300, 150)

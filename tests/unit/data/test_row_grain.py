@@ -126,7 +126,7 @@ def test_an_export_by_visit_is_rejected_until_each_patients_rows_are_combined(tm
         {"age": "31", "stay": "5", "sick": True},
     ]
     assert (len(table), len(set(table.groups))) == (12, 12)
-    with pytest.raises(TableError, match="age: 1 patients have different values"):
+    with pytest.raises(TableError, match="age: 1 people have different values"):
         read_table(write_csv(tmp_path, visits(second_age=77)), STAY, combine)
 
 
@@ -136,7 +136,7 @@ def test_periods_of_a_patient_are_named_and_one_that_ends_before_it_starts_is_re
     table = read_table(write_csv(tmp_path, with_outcome(["id", "tstart", "tstop"], rows)), schema)
 
     assert table.has_periods
-    assert any("10 rows belong to 5 patients" in doubt and "from tstart to tstop" in doubt for doubt in table.doubts)
+    assert any("10 rows belong to 5 people" in doubt and "from tstart to tstop" in doubt for doubt in table.doubts)
     with pytest.raises(TableError, match="tstop is before tstart in 1 rows, such as 12"):
         read_table(write_csv(tmp_path, with_outcome(["id", "tstart", "tstop"], [*rows, [9, 50, 40]])), schema)
 

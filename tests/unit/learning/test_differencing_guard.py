@@ -61,8 +61,8 @@ def test_new_patients_are_excluded_until_there_are_ten(hospital, caplog):
     assert told(caplog) == []
     assert set(hospital.send(table[:152], hospital.task("heart-2"))) == set(range(150))
     assert told(caplog) == [
-        "150 of your 152 patients are analysed. Excluded: 2 so that two analyses do not reveal single patients. 2 new "
-        "patients wait until there are ten, to protect them."
+        "150 of your 152 people are analysed. Excluded: 2 so that two analyses do not reveal single people. 2 new "
+        "individuals wait until there are ten, to protect them."
     ]
     assert len(hospital.send(table, hospital.task("heart-3"))) == 160
 
@@ -77,9 +77,9 @@ def test_one_missing_value_in_a_later_analysis_excludes_ten_patients(hospital, c
     assert len(second) == 140
     assert 7 not in second
     assert told(caplog) == [
-        "140 of your 150 patients are analysed. Excluded: 1 because income was missing; 9 so that two analyses do not "
-        "reveal single patients. 1 patient of risk is not in this analysis: 9 others are excluded, so that both "
-        "analyses differ in ten patients."
+        "140 of your 150 people are analysed. Excluded: 1 because income was missing; 9 so that two analyses do not "
+        "reveal single people. 1 individual of risk is not in this analysis: 9 others are excluded, so that both "
+        "analyses differ in ten individuals."
     ]
 
 
@@ -89,8 +89,8 @@ def test_one_corrected_value_excludes_ten_patients(hospital, caplog):
     table.loc[5, "age"] += 1
     assert len(hospital.send(table, hospital.task("second"))) == 50
     assert told(caplog) == [
-        "50 of your 60 patients are analysed. Excluded: 10 so that two analyses do not reveal single patients. 1 value "
-        "was corrected since first: 10 others are excluded, so that both analyses differ in ten patients. "
+        "50 of your 60 people are analysed. Excluded: 10 so that two analyses do not reveal single people. 1 value "
+        "was corrected since first: 10 others are excluded, so that both analyses differ in ten individuals. "
         "`--corrections wait` uses the earlier values instead."
     ]
 
@@ -128,7 +128,7 @@ def test_excluded_patients_are_drawn_again_for_each_analysis(hospital):
 def test_table_is_rejected_if_too_many_patients_would_be_excluded(hospital):
     table = people(15)
     hospital.send(table, hospital.task("first"))
-    with pytest.raises(DataError, match="differ in fewer than ten patients") as refused:
+    with pytest.raises(DataError, match="differ in fewer than ten people") as refused:
         hospital.send(table[1:], hospital.task("second"))
     assert refused.value.code == "FL-DATA-EARLIER"
     assert len(hospital.send(table, hospital.task("second"))) == 15  # with the earlier table it does
@@ -171,7 +171,7 @@ def test_erased_patient_is_deleted_and_still_counts_in_the_difference(tmp_path):
     hospital.send(table, hospital.task("heart"))
     studies = DifferencingGuard(tmp_path)
     assert studies.forget_patient(fingerprint("P99"), lambda _: False) == ()
-    with pytest.raises(DataError, match="heart is running with records of this patient"):
+    with pytest.raises(DataError, match="heart is running with records of this person"):
         studies.forget_patient(fingerprint("P7"), lambda _: True)
     assert studies.forget_patient(fingerprint("P7"), lambda _: False) == ("heart",)
     assert studies.forget_patient(fingerprint("P7"), lambda _: False) == ()

@@ -53,7 +53,7 @@ def test_uniqueness_warning_counts_a_patient_with_two_records_once(tmp_path, cap
 
 def test_rule_against_unique_patients_rejects_such_an_analysis(tmp_path):
     hospital = Organisation(tmp_path, SCHEMA, OwnRules(alone=0))
-    with pytest.raises(DataError, match="2 of your patients are unique in their combination") as refused:
+    with pytest.raises(DataError, match="2 people in your table are unique in their combination") as refused:
         hospital.send(people(), hospital.task("risk", "logistic", columns=["age", *MARKS]))
     assert refused.value.code == "FL-DATA-ALONE"
     assert len(hospital.send(people(), hospital.task("age", "logistic", columns=["age"]))) == 60
@@ -65,7 +65,7 @@ def test_a_job_joins_only_if_its_organisation_allows_so_many_unique_patients(tmp
     hospitals.submit(hospitals.count(hospitals.send("stay", None, tables, kind="linear")))
 
     hospitals.rules = OwnRules(alone=0)
-    with pytest.raises(DataError, match=r"1 of your patients is unique .* allows nobody"):
+    with pytest.raises(DataError, match=r"1 person in your table is unique .* allows nobody"):
         hospitals.join("stay")
     hospitals.rules = OwnRules(alone=1)
     hospitals.join("stay")

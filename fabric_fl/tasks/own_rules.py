@@ -21,5 +21,5 @@ def require_no_own_rule(spec: Mapping[str, Any]) -> None:
         name = spec["aggregation"].get("name", "FUNCTION")
         raise RuleError(
             "a task with an own rule can be created only from Python, with that function",
-            remedy=f"Call `create_task(…, aggregation={name})`, also to continue `from` an earlier task. See {RULE_GUIDE}.",
+            remedy=f"Call `create_task(…, aggregation={name})`, also to continue an earlier task. See {RULE_GUIDE}.",
         )

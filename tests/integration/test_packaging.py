@@ -19,6 +19,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import s3
+from expected_warnings import require_expected_warnings
 from pages import Page
 from plants import point_at
 from soaking import SOAKING
@@ -445,6 +446,7 @@ def follow_the_readme(programs: Path, tmp_path: Path, *model: str) -> None:
         network.down(tmp_path / ".network")
 
     assert shell.returncode == 0, complaints[-4000:]
+    require_expected_warnings(["examples/prepare.py", "examples/train.py"], complaints)
     digests = set()
     for number in (1, 2, 3):
         model = re.match(rf"Org{number}MSP: model 5, ([0-9a-f]{{64}})\n", (tmp_path / f"job-{number}.txt").read_text())

@@ -58,6 +58,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     │   │   └── TFFModelError            a model of TensorFlow Federated needs another route
     │   ├── OptionError                  a trainer was given an option that it cannot use
     │   ├── TrainerError                 a method of the trainer returned what cannot be used
+    │   │   └── LostWeightsError         the user's code has removed an array that is still needed
     │   └── TrainingError                training diverged
     ├── LedgerFormatError                the contract's answer is of a newer version
     ├── ListeningError                   the web interface or the monitoring port cannot listen at that address
@@ -92,6 +93,8 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── ProfileError                     an organisation's folder or profile is not valid
     ├── ReceiptError                     a model's receipt cannot be had from the peers, or is not valid
     ├── RoleMissing                      a person lacks the role for an action in the web interface
+    ├── RuleError                        a task's own rule is missing, is another one, or cannot be used this way
+    │   └── RuleFailedError              it has raised an exception, or has returned unusable factors
     ├── SchemaError                      a schema is not valid
     │   └── CrossingFileError            a file of a linked analysis is not valid
     ├── SiteColumnError                  an analysis would reveal the totals of single organisations
@@ -102,6 +105,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── TaskNeededError                  an ended task's files cannot be freed now
     ├── TemporarySpaceError              an export's blocks cannot be written to the temporary folder
     ├── UnknownNameError                 no organisation has this name
+    ├── UpdatesMaskedError               the single updates of a masked task cannot be read
     ├── WarningError                     a filter has made a warning an error
     ├── WarningFilterError               a filter for warnings is not valid
     └── WorkerError                      a process that aggregates or trains has failed

@@ -27,7 +27,8 @@ def drawn():
 
 @pytest.fixture(scope="module")
 def errors():
-    return subclasses(FabricFLError, fabric_fl, hlf)
+    # A disk's error gets a class with the same name that is also an `OSError`.
+    return [error for error in subclasses(FabricFLError, fabric_fl, hlf) if not issubclass(error, OSError)]
 
 
 def test_the_tree_in_the_docstring_is_the_tree_of_classes(errors):
@@ -37,7 +38,7 @@ def test_the_tree_in_the_docstring_is_the_tree_of_classes(errors):
 def test_every_error_that_is_raised_has_a_code_of_its_own(errors):
     codes = {}
     for error in errors:
-        if error.__name__ != "LearningError":  # its kinds are raised, and they have codes
+        if error.__name__ not in ("LearningError", "LostWeightsError"):  # One is never raised; one has its parent's.
             codes.setdefault(error.code, []).append(error.__name__)
     assert {code: names for code, names in codes.items() if len(names) > 1} == {}
     assert FabricFLError.code not in codes

@@ -45,7 +45,7 @@ def weights(file):
 
 
 def test_the_table_has_the_rules_of_the_contract():
-    assert sorted(NAMED_RULES) == sorted(ROBUST)
+    assert sorted([*NAMED_RULES, "own"]) == sorted(ROBUST)
 
 
 @pytest.mark.text

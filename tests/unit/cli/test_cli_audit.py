@@ -51,7 +51,7 @@ def test_an_unknown_task_is_a_failure_to_check_and_not_a_difference(call: Any) -
 def test_an_audit_that_breaks_off_is_not_a_difference(
     call: Any, consortium: Consortium, monkeypatch: pytest.MonkeyPatch, error: type[BaseException], status: int
 ) -> None:
-    def break_off(*_: object) -> None:
+    def break_off(*_: object, **__: object) -> None:
         raise error
 
     consortium.create_task()

@@ -157,6 +157,18 @@ def test_a_fit_that_never_logs_the_reports_ends_with_an_error_and_not_in_endless
         )
 
 
+def test_only_the_reports_that_the_rule_names_reach_the_ledger(network):
+    def logging_more(model, job):
+        job.log(oldest=97)
+        return fit(model, job)
+
+    create(network, rounds=1, aggregation=fednova)
+    network.train("t", DATA, rule=fednova, **CODE | {"fit": logging_more})
+
+    sent = network["North"].ledger.updates("t", 1)
+    assert [reveal.reports for _, reveal in sent] == [{"steps": size // 20 * 2**24} for size in SIZES.values()]
+
+
 def test_the_guard_runs_before_the_rule(network, tmp_path):
     def wild(model, job):
         return {"w": model["w"] + 30}

@@ -200,13 +200,13 @@ def test_only_metrics_that_the_task_names_are_published(tmp_path):
 
 
 @pytest.mark.parametrize(("name", "named"), [("eval_accuracy", []), ("val_acc", []), ("val_acc", ["val_acc"])])
-def test_an_accuracy_that_stays_local_under_another_name_gets_a_warning(tmp_path, caplog, name, named):
+def test_an_accuracy_under_another_name_stays_local_unless_the_task_names_it(tmp_path, caplog, name, named):
     task = OwnTask(tmp_path, LINE, metrics=named)
 
     trainer = task.trainer(DATA, DATA, model=LINE, fit=step, evaluate=lambda model, data: {"val_loss": 2, name: 0.5})
 
     assert list(trainer.evaluate(task.training, task.initial).keys() - {"loss"}) == named
-    assert (f"`{name}` stays in your organisation" in caplog.text) is not bool(named)
+    assert not caplog.text
 
 
 @pytest.mark.parametrize("count", [37, 37.0, 1, np.int64(0), -0.5])

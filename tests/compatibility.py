@@ -49,7 +49,7 @@ SUPPORTED = {
     "Hyperledger Fabric": "2.5 LTS, 3.0 and 3.1",
     "Fabric CA": "1.5",
 }
-_ON_DEVNET = "3.11, 3.13, 3.14 and 3.15"
+_ON_DEVNET = "3.11, 3.13 and 3.15 on devnet, and two examples on 3.14"
 _MARKS = ("<!-- compatibility -->\n", "<!-- /compatibility -->")
 DEMO = "demo"
 SUITES = {
@@ -248,7 +248,7 @@ def table(record: dict[str, Any]) -> str:
         tested = dict.fromkeys(run["versions"][name] for run in runs)
         rows.append(f"| {name} | {', '.join(tested)} | {supported} |")
     pythons = ", ".join(dict.fromkeys(minor_version(run["versions"]["Python"]) for run in runs))
-    rows.append(f"| Python | {pythons} on Fabric; {_ON_DEVNET} on devnet | 3.11 and newer; TensorFlow Federated 3.11 |")
+    rows.append(f"| Python | {pythons} on Fabric; {_ON_DEVNET} | 3.11 and newer; TensorFlow Federated 3.11 |")
     rows.append(
         "| Downloading Fabric | from a mirror; not from the official host | Linux and macOS, x86-64 and ARM64 |"
     )

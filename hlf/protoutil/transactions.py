@@ -33,7 +33,6 @@ def create_tx(
         EndorsementMismatch: A response reports a failure, the responses' payloads differ, or none has an endorsement.
         MalformedMessage: The proposal cannot be parsed.
     """
-    header = unmarshal(common_pb2.Header, proposal.header)
     for response in responses:
         if not 200 <= response.response.status < 400:
             raise EndorsementMismatch(
@@ -48,10 +47,18 @@ def create_tx(
             endorsements.setdefault(response.endorsement.endorser, response.endorsement)
     if not endorsements:
         raise EndorsementMismatch("no endorsements")
+    return assemble_tx(proposal, responses[0].payload, list(endorsements.values()))
+
+
+def assemble_tx(
+    proposal: proposal_pb2.Proposal, response_payload: bytes, endorsements: Sequence[proposal_response_pb2.Endorsement]
+) -> common_pb2.Envelope:
+    """Return the unsigned transaction envelope of these parts, without the checks of `create_tx`."""
+    header = unmarshal(common_pb2.Header, proposal.header)
     action = transaction_pb2.ChaincodeActionPayload(
         chaincode_proposal_payload=strip_transient(proposal.payload),
         action=transaction_pb2.ChaincodeEndorsedAction(
-            proposal_response_payload=responses[0].payload, endorsements=list(endorsements.values())
+            proposal_response_payload=response_payload, endorsements=endorsements
         ),
     )
     transaction = transaction_pb2.Transaction(

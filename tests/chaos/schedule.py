@@ -10,6 +10,7 @@ COMPANIES = (1, 2, 3)
 PARTS = ("job", "store", "peer", "orderer", "contract")
 STEPS = ("trained", "submitted", "aggregated", "attested", "committed")
 PATIENCE_S = 10
+_RESTART_EVERY = 15  # seeds
 
 
 @dataclass(frozen=True)
@@ -67,6 +68,9 @@ def draw_schedule(seed: int) -> Schedule:
     """Return the schedule of a seed: one or two bursts of two or three faults."""
     draw = random.Random(seed)
     settings = _draw_settings(draw)
+    if seed % _RESTART_EVERY == 0:
+        settings.pop("masking", None)
+        return Schedule(f"seed-{seed}", settings, (_draw_awaited_restart(draw),))
     bursts = [_draw_burst(draw, number) for number in sorted(draw.sample((1, 2, 3), draw.choice((1, 2))))]
     # A masked task waits for every member. In the first round, only the creator may have the initial model.
     if "masking" not in settings and bursts[-1].round > 1 and draw.random() < 0.5:
@@ -91,6 +95,20 @@ def _draw_burst(draw: random.Random, number: int) -> Burst:
     further = [_draw_fault(draw, draw.choice(COMPANIES)) for _ in range(draw.choice((1, 1, 2)))]
     # Only one of the validators commits.
     return Burst(COMPANIES if step == "committed" else (company,), step, number, (first, *further))
+
+
+def _draw_awaited_restart(draw: random.Random) -> Burst:
+    """Return a burst in which one company is off, and a second one's peer restarts while the third only waits for it.
+
+    No block follows that restart unless the second company causes one. Independent faults hardly ever meet like this.
+    """
+    absent, awaited = draw.sample(COMPANIES, 2)
+    faults = (
+        Fault("power cut", absent),
+        Fault("freeze", awaited, "job", lasts_s=5 * PATIENCE_S),
+        Fault("kill", awaited, "peer", after_s=4 * PATIENCE_S, lasts_s=1),
+    )
+    return Burst((awaited,), "trained", 2, faults)
 
 
 def _draw_fault(draw: random.Random, company: int) -> Fault:

@@ -28,6 +28,15 @@ def test_thirty_seeds_draw_every_fault():
     assert any(fault.lasts_s is None for fault in faults)
 
 
+def test_thirty_seeds_twice_restart_the_peer_of_an_awaited_company_while_another_is_off():
+    for seed in (15, 30):
+        off, frozen, restarted = faults_of(draw_schedule(seed))
+
+        assert (off.kind, off.lasts_s, frozen.what, restarted.what) == ("power cut", None, "job", "peer")
+        assert off.company != frozen.company == restarted.company
+        assert restarted.after_s + restarted.lasts_s < frozen.lasts_s
+
+
 def test_only_one_company_keeps_its_fault_and_none_in_a_masked_task():
     for schedule in map(draw_schedule, range(500)):
         lasting = [fault for fault in faults_of(schedule) if fault.lasts_s is None]

@@ -27,12 +27,15 @@ from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import Plan
 from fabric_fl.network.readiness import committed_definition
+from hlf.gateway.announcements import NO_MAJORITY
 from hlf.gateway.peer import channel_config, query_peer
 from hlf.osutil import http_client
 from hlf.profile import ConnectionProfile
 
 _SKEW_SECONDS = 60.0  # Fabric rejects requests only at a skew of 15 minutes.
 _MAX_LAG_BLOCKS = 10
+_UNKNOWN_MEMBERS = re.compile(r"failed to find any endorsing peers for org\(s\): ([\w., -]+)")
+_NEXT_BLOCK = "The next block corrects this, and a job or command that cannot write causes one automatically."
 
 
 def check_heights(heights: Mapping[str, int]) -> list[Finding]:
@@ -65,6 +68,7 @@ def check_endorsement(
     home: Home | None = None,
     others: Sequence[Organisation] = (),
     answering: Collection[str] = (),
+    local: Sequence[Organisation] = (),
 ) -> list[Finding]:
     """Return a diagnostic finding, with advice, for each organisation whose gateway failed the endorsement test.
 
@@ -76,22 +80,46 @@ def check_endorsement(
         others: The organisations on other machines that have approved the chaincode. Any that an error message names
             get specific advice.
         answering: The names of the peers that respond to a direct request, which the advice takes into account.
+        local: The organisations on this machine that have approved the chaincode.
     """
     place = home or Home.at(".network")
     status, up = place.command("network", "status"), place.command("network", "up")
-    return [
-        Finding(
-            f"through the gateway of {name} not every organisation endorses: {problem}",
-            " ".join(
-                _remedy_for(other, answering)
-                for other in others
-                if re.search(rf"\b{re.escape(other.msp_id)}\b", problem)
+    absent = [each for each in (*local, *others) if f"peer0-{each.name}" not in answering]
+    running = [each for each in (*local, *others) if each not in absent]
+
+    def finding(name: str, problem: str) -> Finding:
+        named = [other for other in others if re.search(rf"\b{re.escape(other.msp_id)}\b", problem)]
+        start = f"{status} shows which process is missing, {up} starts it."
+        unknown = [each for each in running if each.msp_id in _unknown_members(problem) and each.name != name]
+        if absent and unknown:
+            remedies = (_remedy_for(each, answering) if each in others else start for each in absent)
+            return Finding(
+                f"the gateway of {name} does not know the running {_first_peers(unknown)}, probably because it was "
+                f"restarted without {_first_peers(absent)}",
+                " ".join((_NEXT_BLOCK, *dict.fromkeys(remedies))),
             )
-            or f"{status} shows which process is missing, {up} starts it.",
-        )
-        for name, problem in problems.items()
-        if problem
-    ]
+        remedy = " ".join(_remedy_for(other, answering) for other in named) or start
+        return Finding(f"through the gateway of {name} not every organisation endorses: {problem}", remedy)
+
+    return [finding(name, problem) for name, problem in problems.items() if problem]
+
+
+def with_restart_hint(remedy: str, problem: str) -> str:
+    """Return the remedy for a failed endorsement, with a further cause if the gateway knows too few peers."""
+    if NO_MAJORITY not in problem:
+        return remedy
+    cause = "If enough peers run, the one that you use was probably restarted while another member's was off."
+    return f"{remedy} {cause} {_NEXT_BLOCK}"
+
+
+def _unknown_members(problem: str) -> list[str]:
+    """Return the MSP IDs of the members of which a gateway's error says that it knows no peer."""
+    found = _UNKNOWN_MEMBERS.search(problem)
+    return [word.strip(",.") for word in found[1].split()] if found else []
+
+
+def _first_peers(organisations: Sequence[Organisation]) -> str:
+    return ", ".join(f"peer0-{each.name}" for each in organisations)
 
 
 def _remedy_for(other: Organisation, answering: Collection[str]) -> str:

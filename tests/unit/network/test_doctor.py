@@ -161,6 +161,27 @@ def test_the_remedy_depends_on_whether_the_other_companys_peer_answers():
     assert unseen.remedy.endswith("and then restart peer0-org3.")
 
 
+@pytest.mark.parametrize(("here", "remedy"), [(3, "network up` starts it"), (2, "peer0-org3 does not answer")])
+def test_a_restarted_gateway_that_does_not_know_a_running_peer_is_explained(here, remedy):
+    members = Consortium.default(3).organisations
+    unknown = "UNAVAILABLE: failed to find any endorsing peers for org(s): "
+    errors = {"org1": f"{unknown}Org3MSP", "org2": f"{unknown}Org1MSP, Org3MSP. Try again."}
+
+    first, second = ledger.check_endorsement(errors, None, members[here:], {"peer0-org1", "peer0-org2"}, members[:here])
+
+    assert first.problem.startswith("through the gateway of org1 not every organisation endorses")
+    assert second.problem == (
+        "the gateway of org2 does not know the running peer0-org1, probably because it was restarted without peer0-org3"
+    )
+    assert second.remedy.startswith("The next block corrects this")
+    assert remedy in second.remedy
+
+
+def test_only_a_gateway_that_knows_too_few_peers_gets_the_hint_about_restarts():
+    assert "restarted" in ledger.with_restart_hint("Ask.", "no peer combination can satisfy the endorsement policy")
+    assert ledger.with_restart_hint("Ask.", "connection refused") == "Ask."
+
+
 @pytest.fixture
 def server():
     """A web server whose clock is ten minutes ahead, and which has only the metrics of an orderer."""

@@ -22,7 +22,7 @@ from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.library_lookup import library_of
 from fabric_fl.learning.nested_arrays.convert import keyed_children
 from fabric_fl.learning.own_code.job import Job
-from fabric_fl.learning.own_code.loaded_model import used_by_loop
+from fabric_fl.learning.own_code.loads import used_by_loop
 from fabric_fl.learning.own_code.signatures import Fit
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.notices import warn

@@ -27,7 +27,7 @@ from fabric_fl.learning.own_code.accounting import names_of
 from fabric_fl.learning.own_code.frozen_statistics import FrozenStatisticsCheck
 from fabric_fl.learning.own_code.idle_fit import IdleFitCheck
 from fabric_fl.learning.own_code.job import Job, track_reads, warn_of_ignored_steps, warn_of_unread_share
-from fabric_fl.learning.own_code.loaded_model import note_load
+from fabric_fl.learning.own_code.loads import note_load
 from fabric_fl.learning.own_code.roles import Part, Role
 from fabric_fl.learning.own_code.site import Site
 from fabric_fl.learning.own_code.start_check import StartCheck

@@ -25,6 +25,7 @@ from hlf.osutil.harmless_text import harmless
 
 _SIGNIFICANT_DIGITS = 4
 _SAMPLED_ROWS = 1000
+_SMALLEST_LONG_ID = 10**15  # A spreadsheet keeps 15 digits.
 _CODE = re.compile(r"0[0-9]|[0-9]{16}")
 
 
@@ -132,7 +133,14 @@ class ExtendedTable:
 
 
 def _as_stored(cell: object, code: str | None) -> object:
-    """Return a cell with the value that its workbook stores, such as 0.46 for 46%, and with any number format."""
+    """Return a cell with the value that its workbook stores, such as 0.46 for 46%, and with any number format.
+
+    A number that a spreadsheet cannot hold, such as infinity or an ID of 64 bits, becomes text. NaN is an empty cell.
+    """
+    if isinstance(cell, float) and not math.isfinite(cell):
+        return "" if math.isnan(cell) else str(cell)
+    if isinstance(cell, int | Decimal) and not -_SMALLEST_LONG_ID < cell < _SMALLEST_LONG_ID:
+        return str(cell)
     if isinstance(cell, Quantity) and cell.unit == "%":
         return Formatted(float(Decimal(str(cell.number)) / 100), code or "0%")
     if isinstance(cell, Quantity):

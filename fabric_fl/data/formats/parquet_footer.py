@@ -1,4 +1,4 @@
-"""Read from a Parquet file's footer how large its pages are when unpacked. polars can only unpack them.
+"""Read from a Parquet file's footer and page headers how large its pages are unpacked. polars can only unpack them.
 
 References:
     https://github.com/apache/parquet-format/blob/master/src/main/thrift/parquet.thrift
@@ -8,22 +8,29 @@ References:
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice
 from pathlib import Path
-from typing import Any
+from typing import BinaryIO
 
 MAGIC = b"PAR1"
 _MAX_FOOTER_BYTES = 64 << 20
 _TRUE, _FALSE, _BYTE, _I16, _I32, _I64, _DOUBLE, _BINARY, _LIST, _SET, _MAP, _STRUCT = range(1, 13)
-_ROW_GROUPS, _COLUMNS, _METADATA, _UNCOMPRESSED_SIZE = 4, 1, 3, 6  # The IDs of fields, each within the one before.
+_INTEGERS = (_I16, _I32, _I64)
+# The IDs of fields:
+_CHUNKS = (4, 1, 3)  # The footer's row groups, their columns, and each one's metadata.
+_CHUNK_BYTES, _FIRST_DATA_PAGE, _DICTIONARY_PAGE = 7, 9, 11
+_UNPACKED_PAGE_BYTES, _PACKED_PAGE_BYTES = 2, 3
+_KEPT_FIELDS = range(16)
 
 
 def unpacked_bytes(path: Path) -> int:
     """Return the size of all pages without compression, in bytes. A dictionary's words count once.
 
+    The sizes are those in the pages' headers, by which polars unpacks them. The footer's totals may be false.
+
     Raises:
-        ValueError: The footer is missing or damaged.
+        ValueError: The footer or a page's header is missing or damaged.
         OSError: The file cannot be read.
     """
     with path.open("rb") as file:
@@ -31,40 +38,78 @@ def unpacked_bytes(path: Path) -> int:
         length = int.from_bytes(file.read(4), "little")
         if file.read() != MAGIC or length > _MAX_FOOTER_BYTES:
             raise ValueError("the file does not end with a footer")
-        file.seek(-8 - length, os.SEEK_END)
-        footer = file.read(length)
-    try:
-        groups = _struct(iter(footer))[_ROW_GROUPS]
-        return sum(abs(column[_METADATA][_UNCOMPRESSED_SIZE]) for group in groups for column in group[_COLUMNS])
-    except (StopIteration, LookupError, TypeError, RuntimeError) as error:
-        raise ValueError("the footer is damaged") from error
+        unread, total = file.seek(-8 - length, os.SEEK_END), 0
+        try:
+            for chunk in _structs(iter(file.read(length)), _CHUNKS):
+                if not 0 <= chunk[_CHUNK_BYTES] <= unread:
+                    raise ValueError("the columns are larger than the file")
+                unread -= chunk[_CHUNK_BYTES]
+                start = chunk.get(_DICTIONARY_PAGE) or chunk[_FIRST_DATA_PAGE]
+                total += _unpacked_pages(file, start, start + chunk[_CHUNK_BYTES])
+        except (LookupError, RuntimeError) as error:  # The data end early, or are nested too deeply.
+            raise ValueError("the footer or a page's header is damaged") from error
+    return total
 
 
-def _struct(data: Iterator[int]) -> dict[int, Any]:
-    """Return the fields of a Thrift structure, by their IDs."""
-    fields, number = {}, 0
+def _unpacked_pages(file: BinaryIO, start: int, end: int) -> int:
+    """Return the unpacked size of the pages between two positions."""
+    total, position = 0, file.seek(start)
+    while position < end:
+        (page,) = _structs(iter(lambda: file.read(1)[0], -1))
+        if min(page[_UNPACKED_PAGE_BYTES], page[_PACKED_PAGE_BYTES]) < 0:
+            raise ValueError("a page has a negative size")
+        total += page[_UNPACKED_PAGE_BYTES]
+        position = file.seek(page[_PACKED_PAGE_BYTES], os.SEEK_CUR)
+    return total
+
+
+def _structs(data: Iterator[int], path: Sequence[int] = ()) -> Iterator[dict[int, int]]:
+    """Read a Thrift structure, and yield the integers, by their IDs, of each structure to which the IDs in `path` lead.
+
+    Nothing else is kept, so the memory that this needs does not grow with the data.
+    """
+    integers, number = {}, 0
     while header := next(data):
         step, kind = divmod(header, 16)
-        number = number + step if step else _value(data, _I16)
-        fields[number] = None if kind in (_TRUE, _FALSE) else _value(data, kind)
-    return fields
+        number = number + step if step else _integer(data)
+        if path and number == path[0]:
+            for _ in range(_list_header(data)[0] if kind == _LIST else 1):
+                yield from _structs(data, path[1:])
+        elif kind in _INTEGERS and number in _KEPT_FIELDS:
+            integers[number] = _integer(data)
+        elif kind not in (_TRUE, _FALSE):
+            _skip(data, kind)
+    if not path:
+        yield integers
 
 
-def _value(data: Iterator[int], kind: int) -> Any:
-    if kind in (_I16, _I32, _I64):
-        zigzag = _varint(data)
-        return (zigzag >> 1) ^ -(zigzag & 1)
-    if kind == _STRUCT:
-        return _struct(data)
-    if kind in (_LIST, _SET):
-        count, inner = divmod(next(data), 16)
-        return [_value(data, inner) for _ in range(_varint(data) if count == 15 else count)]
-    if kind in (_TRUE, _FALSE, _BYTE):
-        return next(data)
-    if kind in (_BINARY, _DOUBLE):
-        length = _varint(data) if kind == _BINARY else 8
-        return next(islice(data, length - 1, None)) if length else None  # Only skips the bytes.
-    raise ValueError("the footer has a type that Parquet does not use")
+def _skip(data: Iterator[int], kind: int) -> None:
+    if kind in _INTEGERS:
+        _varint(data)
+    elif kind == _STRUCT:
+        list(_structs(data))
+    elif kind in (_LIST, _SET):
+        count, inner = _list_header(data)
+        for _ in range(count):
+            _skip(data, inner)
+    elif kind in (_TRUE, _FALSE, _BYTE):
+        next(data)
+    elif kind in (_BINARY, _DOUBLE):
+        if length := _varint(data) if kind == _BINARY else 8:
+            next(islice(data, length - 1, None))
+    else:
+        raise ValueError("the file has a type that Parquet does not use")
+
+
+def _list_header(data: Iterator[int]) -> tuple[int, int]:
+    """Return the number of a list's elements, and their type."""
+    count, kind = divmod(next(data), 16)
+    return _varint(data) if count == 15 else count, kind
+
+
+def _integer(data: Iterator[int]) -> int:
+    zigzag = _varint(data)
+    return (zigzag >> 1) ^ -(zigzag & 1)
 
 
 def _varint(data: Iterator[int]) -> int:
@@ -74,4 +119,4 @@ def _varint(data: Iterator[int]) -> int:
         number |= (byte & 127) << shift
         if byte < 128:
             return number
-    raise ValueError("the footer has a number of more than 64 bits")
+    raise ValueError("the file has a number of more than 64 bits")

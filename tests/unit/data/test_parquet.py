@@ -1,15 +1,19 @@
 """A Parquet file gives the records of its CSV file, and one that unpacks beyond the limit is rejected."""
 
 import os
+import re
 import sys
+import tracemalloc
 from datetime import date, datetime
 from decimal import Decimal
 
 import polars as pl
 import pytest
+from python_calamine import CalamineWorkbook
 
 from fabric_fl.data import TableError, read_schema, read_table
 from fabric_fl.data.formats import parquet
+from fabric_fl.data.formats.extended_table import ExtendedTable
 from fabric_fl.data.formats.packing import pack_table
 from fabric_fl.data.formats.parquet_footer import unpacked_bytes
 from fabric_fl.data.mapping.infer_schema import draft_schema
@@ -120,7 +124,7 @@ def test_a_damaged_file_is_reported(file, schema, damaged):
         read_table(file, schema)
 
 
-def test_the_footer_gives_the_size_without_compression(tmp_path):
+def test_the_pages_give_the_size_without_compression(tmp_path):
     words = [os.urandom(5).hex() * 1000 for _ in range(40)]
     pl.DataFrame({"word": words}).write_parquet(tmp_path / "words", row_group_size=2, statistics=False)
 
@@ -146,3 +150,49 @@ def test_a_small_file_that_unpacks_beyond_the_limit_is_rejected_before_any_row(t
     assert (tmp_path / "small").stat().st_size < 20_000
     with pytest.raises(TableError, match=r"FL-DATA-SIZE.*unpacks to more than"):
         read_table(tmp_path / "small", schema)
+
+
+def test_a_footer_that_understates_the_size_is_not_believed(tmp_path):
+    pl.DataFrame({"word": ["x" * 500_000]}).write_parquet(tmp_path / "words", statistics=False)
+    data = (tmp_path / "words").read_bytes()
+    start = len(data) - 8 - int.from_bytes(data[-8:-4], "little")
+    # A field of 64 bits with a size of about 500,000 becomes 1, in as many bytes.
+    footer, changes = re.subn(rb"\x16[\x80-\xff]{2}\x3d", b"\x16\x82\x80\x00", data[start:])
+    (tmp_path / "words").write_bytes(data[:start] + footer)
+
+    assert changes >= 2  # At least the totals of the column and of the row group.
+    assert 500_000 < unpacked_bytes(tmp_path / "words") < 501_000
+
+
+def test_the_elements_of_a_footer_are_not_kept_in_memory(tmp_path):
+    footer = b"\x15\x02\x39\xfc\x80\x80\x02" + bytes(2**15 + 1)  # A list of 2**15 empty row groups.
+    (tmp_path / "groups").write_bytes(b"PAR1" + footer + len(footer).to_bytes(4, "little") + b"PAR1")
+
+    tracemalloc.start()
+    try:
+        assert unpacked_bytes(tmp_path / "groups") == 0
+        assert tracemalloc.get_traced_memory()[1] < 20 * len(footer)
+    finally:
+        tracemalloc.stop()
+
+
+def test_predictions_keep_long_ids_and_numbers_that_are_not_finite(tmp_path, schema):
+    ids = [1234567890123456789, -1234567890123456789, 999_999_999_999_999]
+    others = {"id": ids, "key": pl.Series(ids).cast(pl.Decimal(38, 0)), "ratio": [float("nan"), float("inf"), 0.5]}
+    FRAME.hstack(pl.DataFrame(others)).write_parquet(file := tmp_path / "table.parquet")
+    extended = ExtendedTable(parquet.parquet_layout(file), 0, read_table(file, schema), {"risk": [0.25] * 3}, 0)
+
+    extended.write_text(tmp_path / "out.csv")
+    extended.write_workbook(tmp_path / "out.xlsx", "predictions")
+
+    assert [line.split(",")[-4:] for line in (tmp_path / "out.csv").read_text().splitlines()[1:]] == [
+        ["1234567890123456789", "1234567890123456789", "", "0.25"],
+        ["-1234567890123456789", "-1234567890123456789", "inf", "0.25"],
+        ["999999999999999", "999999999999999", "0.5", "0.25"],
+    ]
+    rows = CalamineWorkbook.from_path(tmp_path / "out.xlsx").get_sheet_by_index(0, load_merged_cells=False).to_python()
+    assert [row[-4:] for row in rows[1:]] == [
+        ["1234567890123456789", "1234567890123456789", "", 0.25],
+        ["-1234567890123456789", "-1234567890123456789", "inf", 0.25],
+        [999_999_999_999_999, 999_999_999_999_999, 0.5, 0.25],
+    ]

@@ -1,4 +1,4 @@
-"""The original implementations of the analyses, which are kept so that old tasks can still be read.
+"""The first generation of the analyses, whose options have no version `v`.
 
-These first-generation analyses have no version `v` in their options.
+Only old tasks use the regressions and the summary. `survival` also computes every new survival task with `step`.
 """

@@ -121,7 +121,7 @@ def test_the_reference_has_every_call_command_field_function_and_error():
     assert {f"::: fabric_fl.{name}" for name in fl.__all__} <= lines
     assert {f"## participant {name}" for name in participant.commands} <= lines
     assert {f"### {name}:{each['name']}" for name, part in contracts for each in part["transactions"]} <= lines
-    assert {f"## {code}" for code in codes()} <= lines
+    assert {f"{'###' if code.startswith('FL-WARN-') else '##'} {code}" for code in codes()} <= lines
     assert all(f"| `{name}` |" in PAGE.read_text() for name in FIELDS)
     assert PAGE.read_text() == updated_page(), "run `python -m docs.generator.fields`"
 

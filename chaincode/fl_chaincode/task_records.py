@@ -143,6 +143,7 @@ class Charge(Record):
 
     Each model is charged once, since a trainer resends the same noisy update if a round is repeated. A trainer that has
     lost that update needs new noise, and pays with privacy:PayAgain. `again` is the latest round in which it did so.
+    privacy:GiveUp lowers `j` by one instead.
     """
 
     PREFIX = "charge"

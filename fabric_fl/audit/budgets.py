@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import pairwise
 
 from fabric_fl.audit.finding import Finding
 from fabric_fl.ledger import FLLedger, LedgerRefused
@@ -63,4 +64,7 @@ def _repeated_charges(ledger: FLLedger, task: Task, trainer: str) -> int:
         versions = [version.record or {} for version in ledger.history(Charge.key_of(task.id, trainer))]
     except (LedgerRefused, EvaluateError):
         versions = [ledger.record(Charge.key_of(task.id, trainer))]
-    return len({(charge.get("j"), charge["again"]) for charge in versions if charge.get("again") is not None})
+    repeats = {(charge.get("j"), charge["again"]) for charge in versions if charge.get("again") is not None}
+    models = [charge["j"] for charge in versions if "j" in charge]
+    rises = [later for later, earlier in pairwise([*models, 0]) if later > earlier]  # The newest version comes first.
+    return len(repeats) + len(rises) - len(set(rises))  # A model that was given up is charged again if it is sent.

@@ -267,6 +267,10 @@ class MemberCalls(ContractCalls):
         """
         return self._write(Charge, "privacy:PayAgain", task, number)
 
+    def give_up_update(self, task: str, number: int) -> Charge:
+        """Declare that the caller has lost its noisy update for a round's model, and does not pay for a new one now."""
+        return self._write(Charge, "privacy:GiveUp", task, number)
+
     def recall_spent(self, purpose: str, spent: Sequence[int]) -> Budget:
         """Raise the amount that the ledger records as spent of the caller's differential privacy budget.
 

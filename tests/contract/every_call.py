@@ -70,6 +70,7 @@ def a_task_with_noise(market: Market) -> None:
     market.create(id="t4", purpose="credit", privacy={"batches": 1, "clip": "1", "noise": "8"})
     market.submit(ORG1, 1, "t4")
     market.call(ORG1, "privacy:PayAgain", "t4", 1)
+    market.call(ORG1, "privacy:GiveUp", "t4", 1)
     market.call(ORG3, "privacy:Recall", {"purpose": "credit", "spent": [10**6] * 16})
 
 

@@ -83,6 +83,19 @@ def test_pay_again_charges_for_a_lost_update_once_per_round():
     assert scenario.used() == TWICE
 
 
+def test_a_model_that_was_given_up_is_not_refunded_and_is_charged_again():
+    scenario = Private()
+    scenario.refused("FL-PRIVACY-UNPAID", ORG1, "privacy:GiveUp", TASK, 1)
+    scenario.submit(ORG1, 1)
+    scenario.vote("abort", 1, 0, ORG1, ORG2)
+    scenario.call(ORG3, "rounds:Abort", TASK, 1)
+    for _ in range(2):
+        scenario.call(ORG1, "privacy:GiveUp", TASK, 2)
+    assert scenario.used() == ONCE
+    scenario.submit(ORG1, 2)
+    assert scenario.used() == TWICE
+
+
 def test_two_tasks_can_spend_a_budget_before_either_has_ended_and_both_end():
     scenario = Private()
     scenario.call(ORG1, "tasks:Create", another(rounds=6, min_updates=3))

@@ -4,6 +4,7 @@ An organisation sets its own budget. A task with noise (DP-SGD) charges it once 
 trainer's first update for that model. A trainer whose budget cannot cover the charge is not selected. A repeated round
 for the same model is free, because the trainer is trusted to send the same noisy update again. A trainer that needs new
 noise must call `pay_again`. Its `Charge` record holds the last `j` paid for, and in `again` the round of that call.
+One that cannot pay again calls `give_up`, so that the task does not wait for it.
 
 A ledger that is restored from a backup loses the spending since that backup. So each organisation also records its
 spending outside the ledger, and reports it with privacy:Recall.
@@ -126,6 +127,25 @@ def pay_again(state: Writer, caller: Caller, task_id: str, number: int) -> Charg
     state.put(_after_charge(task, _read_privacy_budget(state, task, caller.msp_id)))
     state.put(again)
     return again
+
+
+def give_up(state: Writer, caller: Caller, task_id: str, number: int) -> Charge:
+    """Give up the caller's lost update for a round's model, which then counts as unpaid. Nothing is refunded.
+
+    The caller is selected for that model again only if its privacy budget can pay for a new update. If too few trainers
+    can, the task ends when the round is aborted.
+    """
+    round_ = lookup.started_round(state, task_id, number)
+    paid = state.get(Charge, task_id, caller.msp_id)
+    if paid is None:
+        raise FLError("FL-PRIVACY-UNPAID", f"{caller.msp_id} has sent no update with noise in task {task_id} yet")
+    if not state.has_level(4):
+        raise FLError("FL-FUNCTION-UNKNOWN", "privacy:GiveUp needs level 4 of the contract's rules")
+    if paid.j != round_.j:
+        return paid
+    unpaid = Charge(task_id, caller.msp_id, round_.j - 1)
+    state.put(unpaid)
+    return unpaid
 
 
 def read(state: Reader, participant: str, purpose: str) -> SpentBudget:

@@ -13,6 +13,7 @@ from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of, joined
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import Standstill, Wait, commit_wait, waits_or_stop
+from fabric_fl.ledger.withheld_updates import why_withheld
 
 IDLE_S = 60.0
 """Seconds without progress after which a task is explained."""
@@ -71,6 +72,8 @@ def idle_task(
     is_certain = is_working is not None or wait.what in _WITHOUT_WORK
     doubt = "" if is_certain else "A job that runs may still be at work. "
     check = "Check the job at " + all_of(wait.organisations) + ": `fabric-fl doctor` there shows what hinders it. "
+    if wait.what in ("update", "reveal") and (reasons := why_withheld(ledger, status, wait.organisations)):
+        check = reasons + " " + check
     return IdleTask(wait, _problem(wait, idle_s), doubt + check + _needs(status, wait), is_certain)
 
 

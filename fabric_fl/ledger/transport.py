@@ -100,6 +100,7 @@ class ContractCalls:
     Attributes:
         has_answered: Whether the contract has answered any call yet.
         outage_ended: When it last answered after an outage, by `scheduler.monotonic`; minus infinity if there was none.
+        outage_began: When that outage began.
 
     Every method raises LedgerRefused where the contract refuses, and a GatewayError if a call still fails after
     `patience` seconds.
@@ -112,7 +113,7 @@ class ContractCalls:
         self._contract = contract
         self._patience = patience
         self.has_answered = False
-        self.outage_ended = -math.inf
+        self.outage_began = self.outage_ended = -math.inf
         self._unanswered_since: float | None = None
         self._is_tolerant = False
         self._lacks: set[str] = set()  # The queries whose newest arguments the contract has rejected.
@@ -216,7 +217,7 @@ class ContractCalls:
         since, now = self._unanswered_since, scheduler.monotonic()
         self.has_answered, self._unanswered_since = True, None
         if since is not None and now - since >= _OUTAGE_S:
-            self.outage_ended = now
+            self.outage_began, self.outage_ended = since, now
 
 
 def _encode_argument(value: Any) -> str:

@@ -9,6 +9,7 @@ from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.publisher import ModelPublisher
 from fabric_fl.jobs.scaffold import Scaffold
 from fabric_fl.learning import TrainResult
+from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.status import TaskStatus
 from fl_chaincode.records import Round
 
@@ -51,6 +52,10 @@ class Sender(ABC):
         """Return whether this organisation can have no update for a round."""
         return False
 
+    def has_key(self) -> bool:
+        """Return whether this private folder has the key, if any, with which the organisation has joined."""
+        return True
+
     def sit_out(self, status: TaskStatus) -> bool:
         """Ask the others not to wait for this organisation's update; return whether a transaction was sent."""
         return False
@@ -58,3 +63,11 @@ class Sender(ABC):
     def reveal(self, round_: Round) -> bool:
         """Open the commitment to an update; return whether a transaction was sent."""
         return False
+
+    def _pay_again(self, round_: Round) -> None:
+        """Charge the privacy budget for a new update in place of a lost one."""
+        try:
+            self._context.ledger.pay_again(round_.task, round_.number)
+        except LedgerRefused as refused:
+            if refused.code != "FL-PRIVACY-UNPAID":  # After a model was given up, sending the update charges for it.
+                raise

@@ -16,18 +16,18 @@ from fabric_fl.notices import warn
 logger = logging.getLogger(__name__)
 
 
-def hand_over(context: JobContext, number: int, digest: str) -> bool:
+def hand_over(context: JobContext, number: int, digest: str | None) -> bool:
     """Publish this organisation's update of a round by moving its file from the private journal to the blob store.
 
-    The file is moved only if it has `digest`, the digest recorded on the ledger, and is deleted otherwise. Return
-    whether it was moved.
+    Every way of sending uses this. The file is moved only if it has `digest`, which the ledger names or commits to, and
+    is deleted otherwise: a second job's update has other noise, for which nobody has paid. Return whether it was moved.
     """
     path = context.journal.update_path(number)
     if not path.exists():
         return False
     entry = context.journal.update(number)
     named = entry is not None and entry.digest == digest
-    if named:
+    if named and digest is not None:
         if context.spending is not None:
             context.spending.save()
         if context.task.masking is not None:

@@ -40,7 +40,7 @@ class Scene:
         monkeypatch.setattr(WatchedMember, "look", lambda member, note, _wait_s=0: look(member, note, 60))
         self.own, self.other = BlobStore(folder / "own"), BlobStore(folder / "other")
         self.lookout = Lookout(task, {OTHER: self.other}.get)
-        self.patience = Patience(task, self.own, self.lookout, lambda: -math.inf)
+        self.patience = Patience(task, self.own, self.lookout, lambda: (-math.inf, -math.inf))
         self.step = None  # Earlier releases do not mark their steps.
 
     def sign(self):

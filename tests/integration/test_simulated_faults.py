@@ -11,6 +11,9 @@ from simulator.history import History
 from simulator.member import TASK
 from simulator.scenario import Scenario
 
+from fabric_fl.audit.budgets import check_budgets
+from fabric_fl.jobs.roles.update_file import hand_over
+
 THREE, FIVE = ["Org1", "Org2", "Org3"], ["Org1", "Org2", "Org3", "Org4", "Org5"]
 SILENCE_S, SILENCE_AGAIN_S, NO_SIGN_S = 180, 60, 300
 WORK_S = 90
@@ -314,3 +317,142 @@ def test_a_job_says_once_that_it_waits_for_the_file_of_a_member_that_is_switched
 
     said = [notice for notice in history.members["Org1"].notices if notice.startswith("t waits for")]
     assert said.count("t waits for Org3 to publish the update") == 1
+
+
+def history_of(*faults, members=THREE, minority=(), task=(), **surroundings):
+    settings = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, **dict(task)}
+    scenario = Scenario(members, list(minority), settings, **{"healing_s": 100} | surroundings)
+    return History(scenario, faults=[Fault(*fault) for fault in faults]).run()
+
+
+NOISE = {"purpose": "p", "privacy": {"epsilon": 3}}
+RESTART = ("Org2/1/attested/1", "killed", 5)
+TWO_JOBS = {"task": NOISE | {"sending": "in two steps", "start": "at once"}, "epsilon": 30}
+
+
+@pytest.mark.parametrize("trouble", [{"lifetime_s": 150}, {"outage_every_s": 170}], ids=str)
+def test_a_wait_ends_although_restarts_or_outages_come_more_often_than_it_lasts(trouble):
+    history = history_of(("Org3/1/trained/1", "switched off", inf), minority=["Org3"], **trouble)
+
+    assert not history.verdict.findings, history.report()
+    assert history.ledger.model(TASK, 2).included == ("Org1", "Org2")
+    assert seconds(history) < 4 * NO_SIGN_S
+
+
+class Restarted(History):
+    """Org3 trains for 75 minutes. All jobs restart together at the times in `restarts`."""
+
+    restarts = ()
+
+    def _create_task(self):
+        super()._create_task()
+        for member, training_s in zip(self.members.values(), (60, 60, 4500), strict=True):
+            member._seconds = training_s
+            for moment in self.restarts:
+                self.clock.spawn(member.stop, after=moment)
+
+
+@pytest.mark.parametrize("deadline", [{}, {"patience_s": 4800}], ids=str)
+@pytest.mark.parametrize(("restarts", "is_included"), [([3600], True), (range(3600, 50_000, 3600), False)])
+def test_a_member_that_restarts_too_gets_the_whole_wait_again_but_not_for_ever(deadline, restarts, is_included):
+    task = {"rounds": 1, "trainers": THREE, "validators": THREE, **deadline}
+    history = Restarted(Scenario(THREE, ["Org3"], task, training_s=4500), faults=[])
+    history.restarts = restarts
+
+    assert ("Org3" in history.run().ledger.model(TASK, 1).included) == is_included
+
+
+def test_a_second_job_sends_no_noise_that_nobody_pays_for_and_both_jobs_warn():
+    history = history_of(("Org2/1/training/1", "second job", 400), training_s=40, **TWO_JOBS)
+
+    assert not history.verdict.findings, history.report()
+    assert sum("says: Another job of your organisation" in line for line in history.lines) == 2
+
+
+def test_a_second_job_without_the_key_does_not_make_its_group_sit_out():
+    six = [*FIVE, "Org6"]
+    history = history_of(
+        ("Org6/1/joined/1", "second job", 400), members=six, task={"masking": {"groups": 2}}, training_s=40
+    )
+
+    assert not history.verdict.findings, history.report()
+    assert [history.ledger.model(TASK, j).included for j in (1, 2)] == [tuple(six)] * 2
+
+
+def test_a_task_ends_if_a_member_cannot_pay_for_a_lost_update_again():
+    history = history_of(("Org3/2/submitted/1", "restored", 5, 3), task=NOISE | {"min_updates": 3}, epsilon=3)
+
+    assert not history.verdict.findings, history.report()
+    assert (history.ledger.head(TASK).stopped, history.ledger.head(TASK).j, history.verdict.excuse) == (
+        "privacy",
+        1,
+        "",
+    )
+    assert "FL-WARN-NO-BUDGET" in codes(history, "Org3")
+    assert not list(check_budgets(history.ledger, history.ledger.task(TASK)))
+
+
+def test_trainers_that_wait_for_the_creators_decision_on_the_noise_say_so():
+    away = ("Org1/3/training/1", "switched off", inf)
+    history = history_of(away, minority=["Org1"], task=NOISE | {"rounds": 4, "privacy": {"epsilon": 0.1}}, epsilon=3)
+
+    assert not history.verdict.findings, history.report()
+    assert history.verdict.excuse == "trainers wait for the creator's decision on the noise"
+    assert any("has not advanced" in each and "simplest guess" in each for each in history.members["Org2"].notices)
+
+
+@pytest.mark.parametrize("fault", ["switched off", "suspended"])
+def test_survival_curves_are_computed_although_a_member_is_away_between_them_and_their_regression(fault):
+    scenario = Scenario(THREE, [], {"trainers": THREE}, training_s=0.1, healing_s=900, is_question=True)
+    steps = History(scenario, faults=[]).run()
+    last = sum(steps.ledger.head(task).round for task in steps.tasks[:-1])
+
+    history = History(scenario, faults=[Fault(f"Org3/{last}/attested/1", fault, inf)]).run()
+
+    assert not history.verdict.findings, history.report()
+    assert (len(history.faults.caused), history.verdict.compared, history.verdict.excuse) == (1, 1, "")
+    assert history.ledger.head("t-curves").j
+
+
+def delete_all_keys(_ledger, private):
+    for file in private.glob("*/masking.json"):
+        file.unlink()
+
+
+def hand_over_any_file(context, number, _digest):
+    return hand_over(context, number, context.journal.update(number).digest)
+
+
+@pytest.mark.parametrize(
+    ("name", "planted", "fault", "fields", "finding"),
+    [
+        ("workflow.forget_ended_keys", delete_all_keys, RESTART, {"task": {"masking": True}}, "no progress"),
+        ("roles.settler.SettlerRole._unrevealed_scores", lambda *_: None, RESTART, {}, "healthy scores do not count"),
+        (
+            "patience.Patience._has_run_out",
+            lambda *_: True,
+            RESTART,
+            {"training_s": 40},
+            "a healthy member is left out",
+        ),
+        (
+            "roles.plain_trainer.hand_over",
+            hand_over_any_file,
+            ("Org2/1/training/1", "second job", 400),
+            TWO_JOBS | {"training_s": 0.1, "block_s": 2},
+            "epsilon is too low",
+        ),
+        (
+            "stored_waits.StoredWaits.save",
+            lambda *_: None,
+            ("Org3/1/trained/1", "switched off", inf),
+            {"minority": ["Org3"], "lifetime_s": 150},
+            "no progress",
+        ),
+    ],
+)
+def test_the_verdict_finds_a_planted_fault(monkeypatch, name, planted, fault, fields, finding):
+    assert not history_of(fault, **fields).verdict.findings
+    monkeypatch.setattr(f"fabric_fl.jobs.{name}", planted)
+
+    assert finding in history_of(fault, **fields).verdict.findings

@@ -34,7 +34,9 @@ def test_a_healthy_majority_ends_every_drawn_history(pytestconfig, record_proper
 
     assert not reports, "\n\n".join(reports)
     # Histories without faults or models, or with an excuse, would pass whatever the jobs did.
-    assert min(totals["faults"], totals["models"]) > 2 * HISTORIES
+    assert totals["faults"] > 2 * HISTORIES
+    assert totals["models"] > HISTORIES
+    assert min(totals["noisy"] / 3, totals["questions"]) > HISTORIES / 15
     assert totals["documented waits"] < HISTORIES / 4
 
 

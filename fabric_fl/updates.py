@@ -16,6 +16,7 @@ from fabric_fl.blobs import BlobMissingError, BlobReader, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.own_code.updates import Sender
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.display_names import distinct
 from fabric_fl.models import CommittedModels
 from fl_chaincode.records import Model, Reveal, Task
 
@@ -58,7 +59,7 @@ class CommittedUpdates:
             LedgerRefused: There is no such task or model.
         """
         reveals = self._round(number).reveals
-        names = {member.msp_id: member.name for member in self._ledger.participants()}
+        names = distinct({member.msp_id: member.name for member in self._ledger.participants()})
         return [Sender(names.get(msp_id, msp_id), msp_id, reveal.num_examples) for msp_id, reveal in reveals.items()]
 
     def changes(self, number: int, msp_id: str) -> dict[str, Array]:

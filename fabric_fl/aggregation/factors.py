@@ -53,12 +53,13 @@ class FactorSum:
 
     def total(self, number: int, without: int | None = None) -> Int64:
         """Return the sum over the block with this number. The update at the position `without` counts as zero."""
-        factors, examples = list(self._factors), list(self._reading.num_examples)
+        factors = list(self._factors)
+        examples = [count if factor else 0 for count, factor in zip(self._reading.num_examples, factors, strict=True)]
         if without is not None:
             factors[without] = examples[without] = 0
         q = self._reading.block_values(number)
         total = _combined(factors, q)
-        shares = [count * FACTOR_UNIT // sum(examples) for count in examples]
+        shares = [count * FACTOR_UNIT // (sum(examples) or 1) for count in examples]
         for part in self._statistics.within(number):
             total[part] = _combined(shares, q[:, part])
         return total

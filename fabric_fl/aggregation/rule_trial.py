@@ -115,4 +115,5 @@ def _made_up_round(own: OwnRule, task: Task, number: int, memory: Mapping[str, i
         is_share = number >> place % 4 & 1
         reports[name] = ((drawn + 4096) * 224 if is_share else (drawn // 1024 + 1) * FACTOR_UNIT).tolist()
     examples = (draw("examples", count) // 64 + 1).tolist()
-    return RuleInput.of(number, InnerProducts(senders, (q @ q.T).tolist()), _FRACTION_BITS, examples, reports, memory)
+    j = 1 + (number - 1) * (max(task.rounds, _ROUNDS) - 1) // (_ROUNDS - 1)  # A rule may change late in a long task.
+    return RuleInput.of(j, InnerProducts(senders, (q @ q.T).tolist()), _FRACTION_BITS, examples, reports, memory)

@@ -9,6 +9,7 @@ from fabric_fl._util.text import listed
 from fabric_fl.audit.round_shapley import RoundShapley
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext
+from fabric_fl.ledger.display_names import distinct
 from fabric_fl.models import CommittedModel
 
 
@@ -26,7 +27,7 @@ def shapley_values(
     round_ = ledger.round(task.id, ledger.unmarked().model(task.id, committed.number).round)
     computation = RoundShapley(ledger, member.reader, task, round_)
     values = computation.values(member.worker, lambda weights: evaluate(replace(committed, weights=weights))["loss"])
-    names = {participant.msp_id: participant.name for participant in ledger.participants()}
+    names = distinct({participant.msp_id: participant.name for participant in ledger.participants()})
     return {
         listed([names[msp_id] for msp_id in computation.groups.get(first, (first,))]): float(value / 10**6)
         for first, value in values.items()

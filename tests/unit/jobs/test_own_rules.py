@@ -180,6 +180,43 @@ def test_the_guard_runs_before_the_rule(network, tmp_path):
     assert audit(network, tmp_path, rule=shrinking).identical
 
 
+def test_an_update_with_the_factor_0_does_not_change_running_statistics(network):
+    def first_only(r):
+        return np.eye(len(r.trainers))[0]
+
+    model = {"w": np.ones(2, np.float32), "bn.running_var": np.ones(2, np.float32)}
+    network["North"].create_task("t", fl.weights_of(model, statistics=["bn.*"]), rounds=1, aggregation=first_only)
+
+    def step(model, job):
+        return {name: array + (0.5 if job.organisation == "North" else 3) for name, array in model.items()}
+
+    result = network.train("t", DATA, model=model, fit=step, rule=first_only)
+
+    assert result.model["bn.running_var"].tolist() == [1.5, 1.5]
+
+
+def test_copies_that_differ_only_late_in_a_long_task_are_told_apart(network):
+    def rule_with(late):
+        def halved(r):
+            return np.full(len(r.trainers), late if r.number > 50 else 0.25)
+
+        return halved
+
+    network["North"].create_task("t", fl.weights_of(FIRST), rounds=100, aggregation=rule_with(0.125))
+
+    with pytest.raises(fl.FabricFLError, match="gives other factors"):
+        network["South"].train("t", DATA["South"], model=FIRST, fit=fit, rule=rule_with(0.1))
+
+
+def test_organisations_that_share_a_name_each_keep_their_update_and_their_value(network):
+    me = network["North"]
+    me.create_task("t", fl.weights_of(FIRST), rounds=1)
+    network.train("t", DATA, **CODE)
+    network["South"].register("North")
+
+    assert len(me.updates("t", 1)) == len(me.shapley("t")) == len(DATA)
+
+
 def test_running_statistics_get_the_plain_mean_and_are_not_in_the_products(network):
     def double(r):
         return np.full(len(r.trainers), 2 / (1 + r.products.trace()))

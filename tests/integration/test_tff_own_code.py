@@ -162,7 +162,10 @@ def assert_close(ours, theirs):
         pytest.param(summed_loss, "adamw", marks=pytest.mark.release),
     ],
 )
-def test_a_model_fn_with_own_code_gives_tffs_weights(tf, tff, network, task, fed_avg, parts, optimizer, caplog):
+def test_a_model_fn_with_own_code_gives_tffs_weights(
+    tf, tff, network, task, fed_avg, parts, optimizer, caplog, monkeypatch
+):
+    monkeypatch.setattr(network["North"].creator, "is_simulated", False)
     given = datasets(tf, LABELS.get(parts, lambda y: y))
     model_fn = model_fn_of(tf, tff, parts, given)
     settings = {"momentum": 0.8} if optimizer == "sgdm" else {}

@@ -126,6 +126,20 @@ def test_a_loop_may_train_an_earlier_result_under_its_name(me):
     assert torch.equal(weights(first.model), before)
 
 
+@pytest.mark.parametrize("is_built", [False, True], ids=["object", "function"])
+def test_fit_and_evaluate_may_name_the_earlier_result_that_they_train(me, is_built):
+    me.create_task("first", fl.weights_of(build), rounds=1)
+    first = me.train("first", (X, Y), model=build, fit=fit)
+    net, before = first.model, weights(first.model)
+    me.create_task("second", fl.weights_of(first.model), rounds=2)
+    code = {"fit": lambda *_: step(first.model), "evaluate": lambda _, data: evaluate(first.model, data)}
+
+    second = me.train("second", (X, Y), holdout=(X, Y), model=(lambda: net) if is_built else net, **code)
+
+    assert second.history[-1]["loss"] == pytest.approx(evaluate(second.model.eval(), (X, Y))["loss"], abs=1e-3)
+    assert torch.equal(weights(first.model), before)
+
+
 def test_a_repeated_first_round_starts_from_the_initial_local_arrays(tmp_path):
     net, seen = build(), []
     task = OwnTask(tmp_path, net, {"local": ["2.*"]})

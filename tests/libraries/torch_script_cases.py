@@ -167,7 +167,22 @@ def test_a_schedule_outside_of_fit_begins_again_for_a_comparison(caplog):
     first, second = (train_local_model(trainer, TASK, "task", "Org1MSP", LINE.initial, 3) for _ in range(2))
 
     assert first.tensors == second.tensors
-    assert caplog.text.count("a restart would begin it again") == 1
+    assert "FL-WARN-OPTIMIZER-STATE" not in caplog.text
+
+
+@pytest.mark.parametrize("is_restored", [False, True])
+def test_a_schedule_gets_a_warning_only_if_a_restart_has_lost_its_state(caplog, is_restored):
+    net = line()
+    optimizer = torch.optim.SGD(net.parameters(), 0.1)
+    schedule = torch.optim.lr_scheduler.StepLR(optimizer, 1)
+    if is_restored:
+        schedule.load_state_dict(schedule.state_dict() | {"last_epoch": 2})
+    trainer = TorchTrainer((X, Y), model=net, fit=lambda net, job: (steps(net, job, optimizer), schedule.step()))
+
+    for number in (3, 4, 5):
+        trainer.train(replace(TASK, round=number), LINE.initial, 1)
+
+    assert caplog.text.count("from its beginning in round 3") == (0 if is_restored else 1)
 
 
 class Scan(NamedTuple):

@@ -17,6 +17,7 @@ from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.copies import checked_reduction, copy_of
 from fabric_fl.learning.own_code.models import SharedModel
+from fabric_fl.notices import WarningError
 
 LINE = (X[:16], X[:16, :1])
 ONE_WEIGHT_EACH = (np.eye(12, dtype="f4"), np.ones((12, 1), "f4"))
@@ -62,7 +63,20 @@ class KerasProgramChecks:
     @pytest.fixture
     def me(self, tmp_path):
         with network_in_memory(tmp_path, None, names=["North"]) as network:
+            network["North"].creator.is_simulated = False
             yield network["North"]
+
+    def test_a_simulation_is_not_told_to_share_the_models_code_unless_that_is_an_error(
+        self, keras, tmp_path, caplog, monkeypatch
+    ):
+        model = compiled(keras, scaled_dense(keras, 1))
+        with network_in_memory(tmp_path, None, names=["North"]) as network:
+            network["North"].create_task("t", model, **UNSCORED)
+            assert "FL-WARN-KERAS-FIT" not in caplog.text
+
+            monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-KERAS-FIT")
+            with pytest.raises(WarningError, match="needs the model's code"):
+                network["North"].create_task("strict", model, **UNSCORED)
 
     def test_a_layer_without_get_config_trains_and_each_result_has_its_own_weights(self, keras, me, tmp_path, caplog):
         model, rounds = compiled(keras, scaled_dense(keras, 1, factor=4.0)), []

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from dataclasses import dataclass
+from contextlib import ExitStack, contextmanager, suppress
+from contextvars import ContextVar
+from dataclasses import dataclass, field
 from typing import Any
 from weakref import finalize
 
@@ -17,16 +18,19 @@ class Loads:
 
     Attributes:
         shared_as: If results share it because it has no copy, the digest of the model that it was last given for.
-        is_in_loop: Whether a loop over `rounds` is training it.
+        held: The count before each running job that uses it. A result that has seen one of these keeps the object.
     """
 
     count: int = 0
     shared_as: str | None = None
-    is_in_loop: bool = False
+    held: list[int] = field(default_factory=list)
 
 
 _loads: dict[int, Loads] = {}
 """The loads of each object that a result has, by its identity: its `==` may compare elementwise, as a tensor's does."""
+
+_job: ContextVar[tuple[set[int], ExitStack]] = ContextVar("job")
+"""The objects of earlier results that this thread's job has not loaded yet, and its holds on the others."""
 
 
 def note_sharing(model: Any, digest: str) -> bool:
@@ -38,7 +42,12 @@ def note_sharing(model: Any, digest: str) -> bool:
 
 def note_load(model: Any) -> None:
     """Record that a model object has got other committed weights, if a result has it."""
-    if loads := _loads.get(id(_first_member(model))):
+    key = id(_first_member(model))
+    if loads := _loads.get(key):
+        unused, holds = _job.get((set(), ExitStack()))
+        if key in unused:
+            unused.remove(key)
+            holds.enter_context(_holding(loads))
         loads.count += 1
 
 
@@ -54,15 +63,29 @@ def ignoring_loads(model: Any) -> Iterator[None]:
 
 
 @contextmanager
+def running_job() -> Iterator[None]:
+    """Let earlier results keep their objects until a job ends, whose `fit` may train one as `result.model`."""
+    with ExitStack() as holds:
+        holds.callback(_job.reset, _job.set((set(_loads), holds)))
+        yield
+
+
+@contextmanager
 def used_by_loop(model: Any) -> Iterator[None]:
     """Let a result keep its object during a loop over `rounds`, whose body may train it as `result.model`."""
     loads = _loads.get(id(_first_member(model)), Loads())
-    loads.is_in_loop = True
+    with _holding(loads):
+        loads.count += 1
+        yield
+
+
+@contextmanager
+def _holding(loads: Loads) -> Iterator[None]:
+    loads.held.append(count := loads.count)
     try:
         yield
     finally:
-        loads.is_in_loop = False
-        loads.count += 1
+        loads.held.remove(count)
 
 
 def loads_of(model: Any) -> Loads:

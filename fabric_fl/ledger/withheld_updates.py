@@ -53,5 +53,5 @@ def _can_pay(ledger: FLLedger, status: TaskStatus, trainer: str) -> bool:
     task = status.task
     if any(charge.j >= status.round.j for charge in ledger.records(Charge, {"task": task.id, "participant": trainer})):
         return True
-    budgets = ledger.records(Budget, {"participant": trainer, "purpose": task.purpose})
+    budgets = ledger.records(Budget, {"participant": trainer, "purpose": task.purpose or ""})
     return any(budget.after(task.cost).fits for budget in budgets)

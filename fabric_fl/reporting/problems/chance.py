@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from statistics import median, median_high, variance
+from statistics import median, median_high, stdev, variance
 
 from fl_chaincode.records import Opening
 
@@ -30,7 +30,7 @@ def exceeds_chance(members: Sequence[str], openings: Iterable[Opening]) -> bool:
         scores = _others_scores(of_round, members)
         if sender not in scores or len(scores) < 2:
             continue
-        own, others = scores.pop(sender), list(scores.values())
+        own, others = scores.pop(sender), _without_harmful_minority(scores.values())
         usual = median(others)
         gap += usual - own
         noise += (variance(others) if others[1:] else 0) + min(0, usual) ** 2
@@ -45,6 +45,15 @@ def suits_the_others(member: str, openings: Iterable[Opening]) -> bool:
     """
     leads = [_lead(each.scores, member) for each in openings if each.organisation != member and member in each.scores]
     return bool(leads) and median(leads) > 0
+
+
+def _without_harmful_minority(scores: Iterable[int]) -> list[int]:
+    """Leave out a minority of clearly harmful updates, so that two harmful members do not hide each other."""
+    given = list(scores)
+    helpful = [score for score in given if score >= 0]
+    if len(helpful) < 2 or 2 * len(helpful) <= len(given):
+        return given
+    return [score for score in given if score >= -_DEVIATIONS * stdev(helpful)]
 
 
 def _by_round(openings: Iterable[Opening]) -> Iterator[list[Opening]]:

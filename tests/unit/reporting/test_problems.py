@@ -178,6 +178,15 @@ def test_one_round_calls_a_member_harmful_only_if_chance_does_not_explain_it(oth
     assert named(problems, "harmful") == expected
 
 
+def test_two_harmful_members_do_not_hide_each_other():
+    scores = np.broadcast_to(1000 * np.array([50, 51, 52, -50, -51]), (5, 2, 5))
+    run = Run([800] * 5, [200] * 5, [Measured([encode_metrics({"loss": 1})] * 5, scores)])
+
+    (problems,) = problems_by_round(run, is_masked=False)
+
+    assert named(problems, "harmful") == [4, 5]
+
+
 @pytest.mark.parametrize(("score", "expected"), [(900, [3]), (1100, [])])
 def test_the_data_of_a_member_whose_update_is_best_for_all_do_not_differ(score, expected):
     rounds = [Measured([encode_metrics({"loss": 1})] * 3, np.broadcast_to([1000, 1000, score], (3, 2, 3)))] * 3

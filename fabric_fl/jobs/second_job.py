@@ -27,6 +27,7 @@ class SecondJobWatch:
 
     Attributes:
         has_found: Whether another job has given a sign since this one began to look.
+        has_foreign_sign: Whether this job has seen any sign that it has not given, also one of an earlier job.
     """
 
     def __init__(self, note: Note, interval_s: float) -> None:
@@ -34,7 +35,9 @@ class SecondJobWatch:
         self._known: deque[bytes] = deque(maxlen=_KNOWN_SIGNS)  # A store may return an earlier content for a while.
         self._lock = threading.Lock()
         self._began_at, self._first_look_at, self._last_look_at = scheduler.monotonic(), math.inf, -math.inf
-        self._has_foreign_sign = self.has_found = False
+        self.has_foreign_sign = self.has_found = False
+        self._knows_note = False  # whether a read or a write has succeeded
+        self._written_at = math.inf
 
     def look(self) -> bytes | None:
         """Read the note, and return it."""
@@ -43,8 +46,8 @@ class SecondJobWatch:
             self._last_look_at = scheduler.monotonic()
             self._first_look_at = min(self._first_look_at, self._last_look_at)
             if sign is not None and sign not in self._known:
-                self.has_found |= bool(self._known)  # The first may be an earlier job's.
-                self._has_foreign_sign = True
+                self.has_found |= self._knows_note  # The first may be an earlier job's.
+                self.has_foreign_sign = self._knows_note = True
                 self._known.append(sign)
         return sign
 
@@ -53,12 +56,23 @@ class SecondJobWatch:
         self.look()
         with self._lock:
             self._known.append(sign)
-        self._note.write(sign)
+        self._knows_note |= self._note.write(sign)
+        self._written_at = min(self._written_at, scheduler.monotonic())
 
-    def is_alone(self) -> bool:
-        """Return whether no other job is at work. That is known only once such a job would have given a sign."""
+    @property
+    def has_written(self) -> bool:
+        """Whether this job has tried to give a sign."""
+        return self._written_at < math.inf
+
+    def is_alone(self, *, awaits_answer: bool = False) -> bool:
+        """Return whether no other job is at work. That is known only once such a job would have given a sign.
+
+        With `awaits_answer`, the other job gives one only after it has seen a sign of this job.
+        """
         if not self.has_found and scheduler.monotonic() - self._last_look_at >= _LOOK_S:
             self.look()
-        if self._has_foreign_sign:
+        if awaits_answer:
+            return not self.has_found and self._last_look_at - self._written_at >= 1.5 * self._interval_s
+        if self.has_foreign_sign:
             return not self.has_found and self._last_look_at - self._first_look_at >= 1.5 * self._interval_s
         return self._last_look_at - self._began_at >= min(_FIRST_SIGN_S, self._interval_s)

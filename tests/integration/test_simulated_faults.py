@@ -8,7 +8,7 @@ from math import inf
 import pytest
 from simulator.faults import Fault
 from simulator.history import History
-from simulator.member import TASK
+from simulator.member import TASK, Member
 from simulator.scenario import Scenario
 
 from fabric_fl.audit.budgets import check_budgets
@@ -369,10 +369,28 @@ def test_a_second_job_sends_no_noise_that_nobody_pays_for_and_both_jobs_warn():
     assert sum("says: Another job of your organisation" in line for line in history.lines) == 2
 
 
-def test_a_second_job_without_the_key_does_not_make_its_group_sit_out():
+def test_a_slower_second_job_pays_for_its_own_noise_if_the_first_jobs_update_is_lost(monkeypatch):
+    start = Member.__init__
+
+    def start_slower(member, *arguments, **options):
+        start(member, *arguments, **options)
+        member._seconds = 150 if member.is_second else member._seconds
+
+    monkeypatch.setattr(Member, "__init__", start_slower)
+    faults = ("Org2/1/training/1", "second job", 3000), ("Org2/1/published/1", "switched off", inf)
+    task = TWO_JOBS["task"] | {"min_updates": 3, "patience_s": 60}
+
+    history = history_of(*faults, task=task, epsilon=30, training_s=20, healing_s=2000)
+
+    assert not history.verdict.findings, history.report()
+    assert any("Org2 privacy:PayAgain" in line for line in history.lines)
+
+
+@pytest.mark.parametrize("deadline", [{}, {"patience_s": 120}], ids=str)
+def test_a_second_job_without_the_key_does_not_make_its_group_sit_out(deadline):
     six = [*FIVE, "Org6"]
     history = history_of(
-        ("Org6/1/joined/1", "second job", 400), members=six, task={"masking": {"groups": 2}}, training_s=40
+        ("Org6/1/joined/1", "second job", 400), members=six, task={"masking": {"groups": 2}} | deadline, training_s=40
     )
 
     assert not history.verdict.findings, history.report()

@@ -179,7 +179,7 @@ def test_the_first_argument_of_a_plug_ins_hook_has_the_attributes_of_its_organis
     with network_in_memory(tmp_path, [], names=["North"]) as network:
         me = network["North"]
         me.create_task("t", fl.weights_of([0.5]), rounds=1)
-        participation = me._latest
+        participation = me._trainers.latest
 
         assert participation.model("t").digest == me.latest("t").digest
         assert (participation.reader, participation.rules) == (participation.organisation.reader, None)

@@ -15,6 +15,7 @@ from network_in_memory import NAMES, network_in_memory
 import fabric_fl as fl
 from fabric_fl.jobs.lock import is_job_running
 from fabric_fl.jobs.own_problems.exposed_keys import exposed_keys
+from fabric_fl.jobs.roles.outcome import Outcome
 from fabric_fl.jobs.roles.validator import ValidatorRole
 from fabric_fl.network.directory import Home
 from hlf.profile import ParticipantFile
@@ -70,7 +71,7 @@ def unread_update(network, monkeypatch, tmp_path):
     def wait_for_south(*_):
         if any(south.private.glob("masked/*/masked.safetensors")):
             stop.set()
-        return False
+        return Outcome()
 
     with monkeypatch.context() as patch:
         patch.setattr(ValidatorRole, "act", wait_for_south)
@@ -91,7 +92,7 @@ def test_a_job_without_its_earlier_folder_says_so_before_its_first_step(network,
     unread_update.unlink()
     shutil.rmtree(network["South"].private)
     stop = threading.Event()
-    monkeypatch.setattr(ValidatorRole, "act", lambda *_: stop.set())
+    monkeypatch.setattr(ValidatorRole, "act", lambda *_: stop.set() or Outcome())
 
     network["South"].train("masked", "own", stop=stop, **CODE)
 

@@ -49,6 +49,11 @@ def test_a_history_that_has_once_failed_ends_correctly(name):
     assert 2 * len(history.faults.caused) > len(FAILED[name]["faults"])
 
 
+@pytest.mark.parametrize("seed", [18, 21])
+def test_a_history_with_noise_repeats(seed):
+    assert History.of_seed(seed).lines == History.of_seed(seed).lines
+
+
 def test_a_seed_and_its_record_repeat_a_history_exactly_in_another_process():
     history = History.of_seed(17)
     assert len(history.faults.caused) > 3

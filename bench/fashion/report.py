@@ -10,14 +10,16 @@ from typing import Any
 from bench.fashion import summary
 from bench.fashion.runs import CONVERGENCE, DEPLOYED, PYTORCH_ROUNDS
 from bench.fashion.summary import Saved
-from bench.results import ROOT, WHOLE_JOBS, replace_block, write_costs
+from bench.results import ROOT, WHOLE_JOBS, markdown_table, replace_block, slow_lines_rows, write_costs
 
 FILE = WHOLE_JOBS
 _CONVERGENCE = "convergence.png"
 
 _HEADLINE = """\
-Only fabric-fl verifies and scores each round, and we tuned it on these benchmarks.
-[Measured](docs/measurements/measured.md) has the method."""
+Only fabric-fl verifies and scores each round, and we tuned it on these benchmarks. On slow lines, the times leave out
+training; the first figure is for updates from SGD, and the second for Adam. The methods are in
+[Measured](docs/measurements/measured.md) and
+[Large models](docs/measurements/large-models-measured.md#three-to-ten-organisations)."""
 _DEPLOYMENTS = """\
 ## Deployments
 
@@ -77,8 +79,8 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
     readme, measured, models = [], [], []
-    if headline := summary.headline(saved):
-        readme = [f"{headline}\n{_HEADLINE}"]
+    if rows := summary.headline(saved):
+        readme = [markdown_table(("", "beside", "fabric-fl's time ÷ theirs"), [*rows, *slow_lines_rows()]), _HEADLINE]
     if deployments := summary.deployments(saved):
         measured = [_DEPLOYMENTS, deployments, _DEPLOYMENT_METHOD.format(**saved[DEPLOYED[0].key])]
     if runs := summary.compared(saved):
@@ -95,6 +97,12 @@ def blocks(saved: Saved) -> dict[str, str]:
     return {path: "\n\n".join(filter(None, parts)) for path, parts in pages.items()}
 
 
+def write_pages() -> None:
+    """Regenerate the README's table and the manual's tables on whole jobs, from the saved results."""
+    for path, text in blocks(read(FILE)).items():
+        replace_block(ROOT / path, "fashion", text)
+
+
 def write(file: Path) -> str:
     """Draw the picture of the benchmark results in `file`, and return the results as Markdown tables.
 
@@ -106,17 +114,15 @@ def write(file: Path) -> str:
     if summary.has_convergence(saved):
         pictures.draw_convergence(saved, folder / _CONVERGENCE)
     if file == FILE:
-        for path, text in blocks(saved).items():
-            replace_block(ROOT / path, "fashion", text)
+        write_pages()
         write_costs()  # The commit whose figures the manual shows may have changed.
     pooled = summary.pooled_accuracy(saved)
     tables = (
         summary.deployments,
         summary.comparison,
-        summary.headline,
         summary.targets,
         summary.fabric_beside_devnet,
         summary.over_seeds,
     )
     others = (summary.convergence(saved), pooled and f"In one place: {pooled:.1%}")
-    return "\n\n".join(filter(None, (*(table(saved) for table in tables), *others)))
+    return "\n\n".join(filter(None, (*(table(saved) for table in tables), blocks(saved)["README.md"], *others)))

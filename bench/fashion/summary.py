@@ -33,6 +33,8 @@ _LAST = 5  # Accuracy varies from round to round, so convergence is judged by th
 _COSTS = ("seconds", "processor_seconds", "megabytes")
 _TIME_TARGETS = {"fabric-fl": 0.6, "fabric": 1.35, "own-code": 0.9, "own-pytorch": 1.05}
 _ACCURACY_POINTS = 0.5
+_DEPLOYED_PEERS = {FLOWER_CLIENTS: "Flower's quickest clients", FLARE: "NVIDIA FLARE"}
+_SIMULATION = "Flower's simulation"
 
 
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
@@ -82,23 +84,21 @@ def has_convergence(saved: Saved) -> bool:
     return all(run.key in saved for run in CONVERGENCE if run.split == "dirichlet")
 
 
-def headline(saved: Saved) -> str:
-    """Return the README's sentences on time relative to other frameworks, with the figures that are worst for us."""
-    sentences = []
+def headline(saved: Saved) -> list[tuple[str, str, str]]:
+    """Return the README's rows on whole jobs: the job, the quickest other framework, and the ratio of their times."""
+    rows = []
     if runs := _deployed(saved):
-        ours = median(runs[DEPLOYED_OWN_CODE]["seconds"])
-        flower, flare = (ours / median(runs[name]["seconds"]) for name in (FLOWER_CLIENTS, FLARE))
-        sentences.append(
-            f"Deployed on Fabric, a Keras job takes {flower:.2f} times as long as with Flower's quickest clients, and "
-            f"{flare:.2f} times as long as with NVIDIA FLARE."
-        )
+        seconds = {name: median(run["seconds"]) for name, run in runs.items()}
+        quickest = min(_DEPLOYED_PEERS, key=seconds.__getitem__)
+        ratio = seconds[DEPLOYED_OWN_CODE] / seconds[quickest]
+        rows.append(("a job, deployed on Fabric", _DEPLOYED_PEERS[quickest], f"{ratio:.2f}"))
     ratios = {run.name: ours["seconds"] / theirs["seconds"] for run, ours, _, theirs in _beside_flower(saved)}
     if (fabric := ratios.pop("fabric", None)) and ratios:
-        sentences.append(
-            f"Beside Flower's simulation, a job takes {min(ratios.values()):.2f} to {max(ratios.values()):.2f} times "
-            f"as long on devnet, and {fabric:.2f} times as long on Fabric."
+        rows.append(
+            ("a job, simulated on devnet", _SIMULATION, f"{min(ratios.values()):.2f} to {max(ratios.values()):.2f}")
         )
-    return "\n".join(sentences)
+        rows.append(("a job, simulated on Fabric", _SIMULATION, f"{fabric:.2f}"))
+    return rows
 
 
 def _deployed(saved: Saved) -> Saved:

@@ -115,6 +115,7 @@ def test_the_table_of_consortia_divides_their_medians_by_flowers(tmp_path, monke
         "| fabric-fl with `bits=8`, and all ten validate | 10 | 16.0 s | 2.00 | 17.0 s | 1.70 |",
         "| Flower, whose server has a member's line | 10 | 80.0 s | 10.00 | 90.0 s | 9.00 |",
     ]
+    assert results.slow_lines_rows()[2] == ("a round at 20 Mbit/s, 10 organisations", "Flower", "6.50 or 6.50")
     targets = [(result.value, result.holds) for result in measured if result.target]
     assert targets == [(13, False), (1, True), (6.5, False), (2, False)]
 

@@ -53,7 +53,7 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.6, **missed**) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
     assert "| Keras: fabric-fl, your own `fit` | 0.88 (≤ 0.9) |" in printed
     assert "| PyTorch: fabric-fl, your own `fit` | 1.10 (≤ 1.05, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
-    assert re.findall(r"\d\.\d\d", pages["README.md"]) == ["0.75", "1.10", "1.88"]
+    assert re.findall(r"\d\.\d\d", pages["README.md"])[:3] == ["0.75", "1.10", "1.88"]
     assert (
         "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times"
         in pages["docs/measurements/measured.md"]
@@ -80,7 +80,7 @@ def test_deployments_are_shown_only_together():
 
     pages = report.blocks(saved)
 
-    assert re.findall(r"\d\.\d\d", pages["README.md"]) == ["1.50", "0.80"]
+    assert "| a job, deployed on Fabric | Flower's quickest clients | 1.50 |" in pages["README.md"]
     assert "own `fit` | 80.0% | 120 s (90 to 130) | 30 s | 200 s | 0.12 |" in pages["docs/measurements/measured.md"]
     saved[DEPLOYED[-1].key]["commit"] = "b"
     assert not any(report.blocks(saved).values())

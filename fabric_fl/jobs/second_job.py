@@ -12,6 +12,8 @@ from collections import deque
 from fabric_fl.blobs.notes import Note
 from hlf.osutil import scheduler
 
+QUESTION = b"?"
+"""The last byte of a sign that asks another job of the organisation for a sign in return."""
 _KNOWN_SIGNS = 16
 _LOOK_S = 1.0
 _FIRST_SIGN_S = 2.0
@@ -28,6 +30,7 @@ class SecondJobWatch:
     Attributes:
         has_found: Whether another job has given a sign since this one began to look.
         has_foreign_sign: Whether this job has seen any sign that it has not given, also one of an earlier job.
+        is_asked: Whether it has seen a question since its own last sign.
     """
 
     def __init__(self, note: Note, interval_s: float) -> None:
@@ -35,9 +38,9 @@ class SecondJobWatch:
         self._known: deque[bytes] = deque(maxlen=_KNOWN_SIGNS)  # A store may return an earlier content for a while.
         self._lock = threading.Lock()
         self._began_at, self._first_look_at, self._last_look_at = scheduler.monotonic(), math.inf, -math.inf
-        self.has_foreign_sign = self.has_found = False
+        self.has_foreign_sign = self.has_found = self.is_asked = False
         self._knows_note = False  # whether a read or a write has succeeded
-        self._written_at = math.inf
+        self._asked_at = math.inf
 
     def look(self) -> bytes | None:
         """Read the note, and return it."""
@@ -48,6 +51,7 @@ class SecondJobWatch:
             if sign is not None and sign not in self._known:
                 self.has_found |= self._knows_note  # The first may be an earlier job's.
                 self.has_foreign_sign = self._knows_note = True
+                self.is_asked |= sign.endswith(QUESTION)
                 self._known.append(sign)
         return sign
 
@@ -57,22 +61,19 @@ class SecondJobWatch:
         with self._lock:
             self._known.append(sign)
         self._knows_note |= self._note.write(sign)
-        self._written_at = min(self._written_at, scheduler.monotonic())
-
-    @property
-    def has_written(self) -> bool:
-        """Whether this job has tried to give a sign."""
-        return self._written_at < math.inf
+        self.is_asked = False
+        if sign.endswith(QUESTION):
+            self._asked_at = min(self._asked_at, scheduler.monotonic())
 
     def is_alone(self, *, awaits_answer: bool = False) -> bool:
         """Return whether no other job is at work. That is known only once such a job would have given a sign.
 
-        With `awaits_answer`, the other job gives one only after it has seen a sign of this job.
+        With `awaits_answer`, the other job gives one only after it has seen a question of this job.
         """
         if not self.has_found and scheduler.monotonic() - self._last_look_at >= _LOOK_S:
             self.look()
         if awaits_answer:
-            return not self.has_found and self._last_look_at - self._written_at >= 1.5 * self._interval_s
+            return not self.has_found and self._last_look_at - self._asked_at >= 1.5 * self._interval_s
         if self.has_foreign_sign:
             return not self.has_found and self._last_look_at - self._first_look_at >= 1.5 * self._interval_s
         return self._last_look_at - self._began_at >= min(_FIRST_SIGN_S, self._interval_s)

@@ -397,6 +397,17 @@ def test_a_second_job_without_the_key_does_not_make_its_group_sit_out(deadline):
     assert [history.ledger.model(TASK, j).included for j in (1, 2)] == [tuple(six)] * 2
 
 
+def test_a_job_answers_each_second_job_in_a_masked_task_with_a_deadline():
+    six = [*FIVE, "Org6"]
+    faults = ("Org6/1/joined/1", "second job", 30), ("Org6/1/attested/1", "second job", 400)
+    task = {"masking": {"groups": 2}, "patience_s": 120}
+
+    history = history_of(*faults, members=six, task=task, training_s=40, healing_s=2000)
+
+    assert len(history.faults.caused) == 2
+    assert [history.ledger.model(TASK, j).included for j in (1, 2)] == [tuple(six)] * 2
+
+
 def test_a_task_ends_if_a_member_cannot_pay_for_a_lost_update_again():
     history = history_of(("Org3/2/submitted/1", "restored", 5, 3), task=NOISE | {"min_updates": 3}, epsilon=3)
 

@@ -22,7 +22,8 @@ def exceeds_chance(members: Sequence[str], openings: Iterable[Opening]) -> bool:
     """Return whether chance does not explain the harm that the updates of a trainer or a masking group have done.
 
     That is so if its own validators prefer its updates, because its records then differ from the others'. It is also
-    so if the other updates are far closer to each other than to its own. Any harm of theirs counts as chance, too.
+    so if the other updates are far closer to each other than to its own. Harm that is usual among them counts as
+    chance, too.
     """
     sender = members[0]
     preference = gap = noise = 0.0

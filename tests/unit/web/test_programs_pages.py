@@ -4,7 +4,7 @@ import re
 from html import unescape
 
 import pytest
-from contract.contract_scenario import ORG1, ORG2, ORG3
+from contract.contract_scenario import ORG1, ORG2, ORG3, OWN_RULE
 from scenes import Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from specifications import specification
@@ -21,6 +21,7 @@ def pages(tmp_path_factory):
     """Org1 has created the tasks. In `measured`, only Org1 has revealed its number of held-out records."""
     scenario, folder = Consortium(), tmp_path_factory.mktemp("pages")
     scenario.create(id="own", start="joined", model__kind="weights")
+    scenario.create(id="rule", start="joined", model__kind="weights", aggregation=OWN_RULE)
     scenario.create(id="custom", start="joined", model__kind="sgd")
     scenario.create(id="measured")
     scenario.measured |= {(ORG1, 1): {"loss": 10**6, "num_examples": 40 * 10**6}, (ORG2, 1): {"loss": 10**6}}
@@ -50,6 +51,13 @@ def test_a_task_with_own_code_shows_the_call_that_takes_part(pages, path):
     assert 'me.train("own", data, model=…, fit=…, evaluate=…)' in text
     assert "PROGRAM.py" not in text
     assert "can give you the model's code" not in text  # The creator need not ask itself.
+
+
+def test_a_task_with_an_own_rule_says_that_only_a_program_can_run_it(pages):
+    text = read(pages, "/tasks/rule/part")
+
+    assert "evaluate=…, rule=fednova)" in text
+    assert "the own rule fednova, a Python function that the web interface cannot run" in text
 
 
 def test_a_task_of_an_unknown_kind_shows_where_its_trainer_goes(pages):

@@ -3,6 +3,7 @@
 The limits follow from docs/reference/timeouts.md, and docs/operate/faults.md reports them.
 """
 
+import shutil
 from math import inf
 
 import pytest
@@ -395,6 +396,22 @@ def test_a_second_job_without_the_key_does_not_make_its_group_sit_out(deadline):
 
     assert not history.verdict.findings, history.report()
     assert [history.ledger.model(TASK, j).included for j in (1, 2)] == [tuple(six)] * 2
+
+
+def test_both_jobs_warn_if_the_second_has_the_key_too_in_a_task_with_a_deadline(monkeypatch):
+    start = Member.__init__
+
+    def start_from_copy(member, history, msp_id, *arguments):
+        start(member, history, msp_id, *arguments)
+        if member.is_second:
+            shutil.copytree(history.members[msp_id].private, member.private, dirs_exist_ok=True)
+
+    monkeypatch.setattr(Member, "__init__", start_from_copy)
+    task = {"masking": {"groups": 1}, "patience_s": 120}
+
+    history = history_of(("Org3/1/training/1", "second job", 400, 1), task=task, training_s=300)
+
+    assert sum("says: Another job of your organisation" in line for line in history.lines) == 2
 
 
 def test_a_job_answers_each_second_job_in_a_masked_task_with_a_deadline():

@@ -76,11 +76,16 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
     file.write_text("{\n" + ",\n".join(lines) + "\n}\n")
 
 
+def _speed_table(saved: Saved) -> str:
+    rows = summary.headline(saved)
+    return markdown_table(("", "beside", "fabric-fl's time ÷ theirs"), [*rows, *slow_lines_rows()]) if rows else ""
+
+
 def blocks(saved: Saved) -> dict[str, str]:
     """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
     readme, measured, models = [], [], []
-    if rows := summary.headline(saved):
-        readme = [markdown_table(("", "beside", "fabric-fl's time ÷ theirs"), [*rows, *slow_lines_rows()]), _HEADLINE]
+    if speed := _speed_table(saved):
+        readme = [speed, _HEADLINE]
     if deployments := summary.deployments(saved):
         measured = [_DEPLOYMENTS, deployments, _DEPLOYMENT_METHOD.format(**saved[DEPLOYED[0].key])]
     if runs := summary.compared(saved):
@@ -120,9 +125,10 @@ def write(file: Path) -> str:
     tables = (
         summary.deployments,
         summary.comparison,
+        _speed_table,
         summary.targets,
         summary.fabric_beside_devnet,
         summary.over_seeds,
     )
     others = (summary.convergence(saved), pooled and f"In one place: {pooled:.1%}")
-    return "\n\n".join(filter(None, (*(table(saved) for table in tables), blocks(saved)["README.md"], *others)))
+    return "\n\n".join(filter(None, (*(table(saved) for table in tables), *others)))

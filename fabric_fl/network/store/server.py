@@ -132,8 +132,11 @@ class _Store:
         path = _parse_path(request)
         is_guests_note = path["note"] and path["guest"] not in (None, self._settings.msp_id)
         folder = GuestFolder(self._blobs, path["guest"]).path if is_guests_note else self._blobs
-        packed = await send_packed(request, folder / path["digest"]) if path["digest"] else None
-        return web.FileResponse(folder / (path["digest"] or path["note"])) if packed is None else packed
+        file = folder / (path["digest"] or path["note"])
+        if _is_missing(file):  # aiohttp 3.9 would drop the connection.
+            return web.Response(status=404)
+        packed = await send_packed(request, file) if path["digest"] else None
+        return web.FileResponse(file) if packed is None else packed
 
     async def write(self, request: web.Request) -> web.StreamResponse:
         path = _parse_path(request)
@@ -191,6 +194,14 @@ class _Store:
         if part["unit"] == "packed":
             data = _unpacked(data, min(_MAX_PART_BYTES, max(0, size - start)))
         return folder.receive(path["digest"], size, start, data, quota)
+
+
+def _is_missing(file: Path) -> bool:
+    try:
+        file.stat()
+    except OSError as error:
+        return isinstance(error, FileNotFoundError)
+    return False
 
 
 def _unpacked(part: bytes, limit: int) -> bytes:

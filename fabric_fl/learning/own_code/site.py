@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.local_state import LocalState
@@ -32,9 +33,9 @@ class Site:
     local: LocalState | None = None
     updates: UpdateSource | None = None
 
-    def updates_in(self, number: int) -> Updates:
-        """Return the updates in a committed model; none if the organisation trains alone."""
-        return no_updates() if self.updates is None else self.updates.of(number)
+    def updates_in(self, number: int) -> Callable[[], Updates]:
+        """Return a function that reads the updates in a committed model; none if the organisation trains alone."""
+        return no_updates if self.updates is None else partial(self.updates.of, number)
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:

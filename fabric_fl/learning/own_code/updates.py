@@ -61,6 +61,9 @@ class UpdateSource(NamedTuple):
     senders: Callable[[int], Sequence[Sender]]
     changes: Callable[[int, str], Changes]
 
+    def __deepcopy__(self, _: object) -> UpdateSource:
+        return self  # Users copy their `job`, and a connection to the ledger cannot be copied.
+
     def of(self, number: int) -> Updates:
         """Return the updates in the model with this number."""
         return Updates(self.senders(number), partial(self.changes, number))

@@ -354,7 +354,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         if metrics is not None:
             own["log"] = partial(metrics.log, task.round)
         if site is not None and not task.is_alone:
-            own["updates"] = partial(site.updates_in, task.round - 1)
+            own["updates"] = site.updates_in(task.round - 1)
         committed = [part for name, part in module.parts() if name in learnt]
         data = self._data.in_form_of(self._given)
         job, read = track_reads(Job.of(task, seed, self._device, len(self._data), penalty=penalty, data=data, **own))

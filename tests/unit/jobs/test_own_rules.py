@@ -3,6 +3,8 @@
 import logging
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from copy import deepcopy
+from dataclasses import asdict, replace
 from itertools import permutations
 
 import numpy as np
@@ -13,6 +15,8 @@ from waiting import wait_for
 import fabric_fl as fl
 from fabric_fl.audit import replay_task
 from fabric_fl.audit.leave_out import rebuild_without
+from fabric_fl.learning import ModelKind, describe_mlp
+from fabric_fl.learning.registry import KINDS
 from fabric_fl.ledger.display_names import named
 from fabric_fl.reporting.actions import run_command
 from fabric_fl.reporting.nextstep import next_steps
@@ -385,6 +389,34 @@ def test_fit_and_on_round_read_each_members_change(network, fields):
         expected = trained(FIRST["w"], *data) - FIRST["w"]
         np.testing.assert_allclose(seen["East", 2][name], expected, atol=2e-2 if "bits" in fields else 1e-6)
     assert np.array_equal(network["West"].updates("t", 1)["Org1MSP"]["w"], seen["East", 2]["North"])
+
+
+def test_a_plug_ins_trainer_gets_its_own_option_named_rule(network, monkeypatch):
+    def trainer(data, holdout=None, *, rule=None):
+        raise KeyError(rule)
+
+    class Stepping(ModelKind):
+        def trainers(self):
+            return [trainer]
+
+    monkeypatch.setitem(KINDS, "stepping", Stepping())
+    network["North"].create_task("t", replace(describe_mlp([6, 1], "mean_squared_error"), kind="stepping"), rounds=1)
+
+    with pytest.raises(KeyError, match="armijo"):
+        network.train("t", DATA, rule=dict.fromkeys(DATA, "armijo"))
+
+
+def test_a_copy_of_the_job_reads_the_updates_too(network):
+    seen = []
+
+    def copying_fit(model, job):
+        seen.append((asdict(job)["round"], len(deepcopy(job).updates())))
+        return fit(model, job)
+
+    create(network, rounds=2)
+    network.train("t", DATA, **CODE | {"fit": copying_fit})
+
+    assert set(seen) == {(1, 0), (2, 4)}
 
 
 def test_updates_that_are_masked_deleted_or_changed_give_an_error_with_the_cause(network, tmp_path):

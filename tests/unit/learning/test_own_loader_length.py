@@ -1,5 +1,7 @@
 """Whether the `len` of a user's own loader counts its batches, which must not be published as its examples."""
 
+from pathlib import Path
+
 import numpy as np
 import pytest
 
@@ -30,6 +32,18 @@ def test_batches_are_not_counted_as_examples(batch):
 
 @pytest.mark.parametrize("record", [(X[0], Y[0]), {"x": X[0], "id": "ab"}, ({"a": X[0]}, 1), (X[0], Y), [0.5, 1.5]])
 def test_records_are_counted(record):
+    assert not has_false_length(Loader(record))
+
+
+@pytest.mark.parametrize(
+    "batch", [(X, Y, "a.npz"), (X, Path("a.npz")), (7, X, Y), {"x": X, "y": Y, "part": np.int64(7)}]
+)
+def test_batches_with_a_name_or_a_number_are_not_counted_as_examples(batch):
+    assert has_false_length(Loader(batch))
+
+
+@pytest.mark.parametrize("record", [(X[0], X[1], 1), (X, Y[0], "a.png"), ("a sentence", 1), ("a sentence", "a label")])
+def test_records_with_several_inputs_or_with_text_are_counted(record):
     assert not has_false_length(Loader(record))
 
 

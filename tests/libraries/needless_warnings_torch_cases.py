@@ -35,18 +35,16 @@ class Shifted(nn.Linear):
         return super().forward(x - self.shift)
 
 
-@pytest.mark.parametrize(
-    ("created", "own", "expected"),
-    [
-        (lambda: Shifted(torch.randn(4)), lambda: Shifted(torch.randn(4)), []),
-        (lambda: Shifted(torch.zeros(4)), lambda: Shifted(X.mean(0)), ["FL-WARN-DIFFERENT-ARRAYS"]),
-    ],
-    ids=["random", "from records"],
-)
-def test_a_buffer_that_differs_gets_a_warning_unless_the_builder_draws_it(tmp_path, caplog, created, own, expected):
-    OwnTask(tmp_path, created()).update(DATA, model=own, fit=fit)
+def test_a_buffer_that_differs_gets_a_warning_without_another_call_of_the_builder(tmp_path, caplog):
+    built = []  # A builder may keep an optimizer for the model that it has returned last.
 
-    assert codes(caplog) == expected
+    def build():
+        built.append(Shifted(X.mean(0)))
+        return built[-1]
+
+    OwnTask(tmp_path, Shifted(torch.zeros(4))).update(DATA, model=build, fit=fit)
+
+    assert (codes(caplog), len(built)) == (["FL-WARN-DIFFERENT-ARRAYS"], 1)
 
 
 def test_the_base_of_an_orthogonal_layer_gets_no_warning(tmp_path, caplog):

@@ -113,6 +113,24 @@ def test_a_call_for_an_ended_task_leaves_the_module_untouched(me, is_described):
     assert torch.equal(weights(net), tuned)
 
 
+def test_a_result_keeps_its_changes_if_each_built_model_has_the_same_frozen_backbone(me):
+    backbone = nn.Linear(4, 4).requires_grad_(False)
+
+    def build():
+        return {"backbone": backbone, "head": nn.Linear(4, 1)}
+
+    def fit(model, _job):
+        model["head"].bias.data += 1
+
+    me.create_task("shared", fl.weights_of(build()), rounds=1)
+    result = me.train("shared", model=build, fit=fit, examples=10)
+    result.model["head"].bias.data.fill_(7)
+
+    me.module(result.committed)
+
+    assert result.model["head"].bias.item() == 7
+
+
 def test_a_loop_may_train_an_earlier_result_under_its_name(me):
     me.create_task("first", fl.weights_of(build), rounds=1)
     first = me.train("first", (X, Y), model=build, fit=fit)

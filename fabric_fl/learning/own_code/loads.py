@@ -42,7 +42,7 @@ def note_sharing(model: Any, digest: str) -> bool:
 
 def note_load(model: Any) -> None:
     """Record that a model object has got other committed weights, if a result has it."""
-    key = id(_first_member(model))
+    key = _key_of(model)
     if loads := _loads.get(key):
         unused, holds = _job.get((set(), ExitStack()))
         if key in unused:
@@ -54,7 +54,7 @@ def note_load(model: Any) -> None:
 @contextmanager
 def ignoring_loads(model: Any) -> Iterator[None]:
     """Forget the loads in a block after which the model gets its earlier weights back."""
-    loads = _loads.get(id(_first_member(model)), Loads())
+    loads = _loads.get(_key_of(model), Loads())
     count = loads.count
     try:
         yield
@@ -73,7 +73,7 @@ def running_job() -> Iterator[None]:
 @contextmanager
 def used_by_loop(model: Any) -> Iterator[None]:
     """Let a result keep its object during a loop over `rounds`, whose body may train it as `result.model`."""
-    loads = _loads.get(id(_first_member(model)), Loads())
+    loads = _loads.get(_key_of(model), Loads())
     with _holding(loads):
         loads.count += 1
         yield
@@ -90,14 +90,28 @@ def _holding(loads: Loads) -> Iterator[None]:
 
 def loads_of(model: Any) -> Loads:
     """Return the loads of an object, which are counted from now on."""
-    member = _first_member(model)
-    if id(member) not in _loads:
-        with suppress(TypeError):  # The user's class may allow no weak reference.
-            finalize(member, _loads.pop, id(member), None)
-            _loads[id(member)] = Loads()
-    return _loads.get(id(member), Loads())
+    loads = _loads.get(_key_of(model), Loads())
+    for _, member in leaves(model):
+        if id(member) not in _loads:
+            with suppress(TypeError):  # The user's class may allow no weak reference.
+                finalize(member, _loads.pop, id(member), None)
+                _loads[id(member)] = loads
+    return loads
 
 
-def _first_member(model: Any) -> Any:
-    """Return the model itself, or the one that stands for a list or dict of models."""
-    return next((member for _, member in leaves(model)), None)
+def _key_of(model: Any) -> int:
+    """Return the identity of the model, or of the one that stands for a list or dict of models.
+
+    A frozen one does not stand for the others, because a user's function may put one backbone into each new model.
+    """
+    members = [member for _, member in leaves(model)]
+    keys = [id(member) for member in [each for each in members if not _is_frozen(each)] or members]
+    return next((key for key in keys if key in _loads), 0)
+
+
+def _is_frozen(member: Any) -> bool:
+    if hasattr(type(member), "trainable_weights"):  # Keras
+        return not member.trainable_weights
+    if hasattr(type(member), "requires_grad_") and hasattr(type(member), "parameters"):  # a PyTorch module
+        return not any(parameter.requires_grad for parameter in member.parameters())
+    return False

@@ -6,12 +6,11 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 
 from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
-from fabric_fl.learning.own_code.updates import Updates, UpdateSource, no_updates
+from fabric_fl.learning.own_code.updates import RoundUpdates, Updates, UpdateSource, no_updates
 from fabric_fl.learning.torch.loader_workers import DEAD_WORKER_REMEDY, is_dead_worker
 
 
@@ -35,7 +34,7 @@ class Site:
 
     def updates_in(self, number: int) -> Callable[[], Updates]:
         """Return a function that reads the updates in a committed model; none if the organisation trains alone."""
-        return no_updates if self.updates is None else partial(self.updates.of, number)
+        return no_updates if self.updates is None else RoundUpdates(self.updates, number)
 
     @contextmanager
     def calling(self, function: str) -> Iterator[None]:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import NamedTuple
 
 from fabric_fl.aggregation.tensors import Array
+from fabric_fl.learning.errors import TrainerError
 
 Changes = dict[str, Array]
 
@@ -61,9 +62,27 @@ class UpdateSource(NamedTuple):
     senders: Callable[[int], Sequence[Sender]]
     changes: Callable[[int, str], Changes]
 
-    def __deepcopy__(self, _: object) -> UpdateSource:
-        return self  # Users copy their `job`, and a connection to the ledger cannot be copied.
-
     def of(self, number: int) -> Updates:
         """Return the updates in the model with this number."""
         return Updates(self.senders(number), partial(self.changes, number))
+
+
+class RoundUpdates:
+    """`job.updates`. Users copy their `job` or send it to another process, which a connection would not survive."""
+
+    def __init__(self, source: UpdateSource | None, number: int) -> None:
+        self._source, self._number = source, number
+
+    def __call__(self) -> Updates:
+        if self._source is None:
+            raise TrainerError(
+                "this `job` was pickled, and so cannot read updates",
+                remedy="Call `job.updates()` in `fit` itself, and pass on the arrays.",
+            )
+        return self._source.of(self._number)
+
+    def __deepcopy__(self, _: object) -> RoundUpdates:
+        return self
+
+    def __reduce__(self) -> tuple[type[RoundUpdates], tuple[None, int]]:
+        return RoundUpdates, (None, self._number)

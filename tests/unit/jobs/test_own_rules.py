@@ -7,6 +7,7 @@ from copy import deepcopy
 from dataclasses import asdict, replace
 from itertools import permutations
 
+import cloudpickle
 import numpy as np
 import pytest
 from network_in_memory import network_in_memory
@@ -392,7 +393,7 @@ def test_fit_and_on_round_read_each_members_change(network, fields):
 
 
 def test_a_plug_ins_trainer_gets_its_own_option_named_rule(network, monkeypatch):
-    def trainer(data, holdout=None, *, rule=None):
+    def trainer(data, holdout=None, *, rule="constant"):
         raise KeyError(rule)
 
     class Stepping(ModelKind):
@@ -404,13 +405,17 @@ def test_a_plug_ins_trainer_gets_its_own_option_named_rule(network, monkeypatch)
 
     with pytest.raises(KeyError, match="armijo"):
         network.train("t", DATA, rule=dict.fromkeys(DATA, "armijo"))
+    with pytest.raises(KeyError, match="None"):
+        network["North"].train("t", DATA["North"], rule=None)
 
 
-def test_a_copy_of_the_job_reads_the_updates_too(network):
+def test_a_job_can_be_copied_and_without_its_log_be_pickled(network):
     seen = []
 
     def copying_fit(model, job):
         seen.append((asdict(job)["round"], len(deepcopy(job).updates())))
+        with pytest.raises(fl.FabricFLError, match="was pickled"):
+            cloudpickle.loads(cloudpickle.dumps(replace(job, log=None))).updates()
         return fit(model, job)
 
     create(network, rounds=2)

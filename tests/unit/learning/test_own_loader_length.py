@@ -1,5 +1,6 @@
 """Whether the `len` of a user's own loader counts its batches, which must not be published as its examples."""
 
+from dataclasses import dataclass
 from pathlib import Path
 
 import numpy as np
@@ -35,16 +36,46 @@ def test_records_are_counted(record):
     assert not has_false_length(Loader(record))
 
 
+@dataclass
+class Pair:
+    x: object
+    y: object
+
+
 @pytest.mark.parametrize(
-    "batch", [(X, Y, "a.npz"), (X, Path("a.npz")), (7, X, Y), {"x": X, "y": Y, "part": np.int64(7)}]
+    "batch",
+    [
+        *((X, Y, "a.npz"), (X, Path("a.npz")), (X, "a.npz"), (7, X, Y[:, None]), (X, Y, {"start": 7})),
+        *((X, Y, np.ones(3)), (["a"] * 5, Y, 7), Pair(X, Y), (object(), Y), object()),
+    ],
 )
-def test_batches_with_a_name_or_a_number_are_not_counted_as_examples(batch):
+def test_batches_with_further_parts_or_of_an_own_class_are_not_counted_as_examples(batch):
     assert has_false_length(Loader(batch))
 
 
-@pytest.mark.parametrize("record", [(X[0], X[1], 1), (X, Y[0], "a.png"), ("a sentence", 1), ("a sentence", "a label")])
+@pytest.mark.parametrize(
+    "record", [(X[0], X[1], 1), (X, Y[0], "a.png"), (X, X[0], 1), ("a text", 1), ("a text", "a label"), Pair(X, 1)]
+)
 def test_records_with_several_inputs_or_with_text_are_counted(record):
     assert not has_false_length(Loader(record))
+
+
+@pytest.mark.parametrize(("item", "is_false"), [((X, Y), True), ((X[0], 1), False)])
+def test_an_iterator_is_judged_by_its_items_and_is_not_used_up(item, is_false):
+    class Items(Loader):
+        taken = 0
+
+        def __iter__(self):
+            return self
+
+        def __next__(self):
+            self.taken += 1
+            if self.taken > len(self):
+                raise StopIteration
+            return self.item
+
+    assert has_false_length(items := Items(item)) == is_false
+    assert len(list(items)) == 4
 
 
 def test_the_loader_keeps_its_generator_and_its_order():

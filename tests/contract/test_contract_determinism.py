@@ -84,6 +84,7 @@ def test_rules_import_nothing_that_differs_between_processes(path):
     allowed = {"collections", "dataclasses", "contextlib", "types", "typing", "fl_chaincode", "re", "hashlib", "json"}
     allowed |= {"decimal", "functools"} if path.name == DECIMAL else frozenset()
     allowed |= {"functools"} if path.name == "codec.py" else frozenset()  # It caches records by their bytes.
+    allowed |= {"copy"} if path.name == "describe.py" else frozenset()
     assert imported(ast.parse(path.read_text())) <= allowed
 
 

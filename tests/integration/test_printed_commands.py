@@ -50,6 +50,7 @@ NOT_RUN = {
     r"fabric-fl approval (ask|paper|show)": "needs somebody who approves",
     r"fabric-fl task draft (TABLE|.* --profile hospital)": "begins with files that are here already",
     r".*\b(ORDER|OFFER)\b|fabric-fl (orders place Org2MSP|market offer 40) ": "needs tokens, and both sides of a trade",
+    r".* --rule FILE": "needs a task with an own rule",
     r"fabric-fl enroll": "needs a secret of the organisation's authority",
     r"fl-device|.* --devices |.* --url URL": "needs devices",
     r".*\b(scans|take_part)\b": "needs PyTorch",

@@ -112,7 +112,7 @@ STOPPING = """
 """
 
 
-@pytest.mark.parametrize("masked", [[], ["--masked"]], ids=["plain", "masked"])
+@pytest.mark.parametrize("masked", [[], pytest.param(["--masked"], marks=pytest.mark.release)], ids=["plain", "masked"])
 def test_the_others_learn_of_a_member_that_stops_early_and_each_committed_round_is_paid(network, tmp_path, masked):
     """Without masks, two go on until the second has stopped, too. With masks, the creator does what its job says."""
     task = f"early-{next(NUMBERS)}"

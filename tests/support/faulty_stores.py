@@ -2,28 +2,36 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from fabric_fl.blobs import BlobMissingError, BlobStore, StoreFullError
+
+
+def _is_own_update(path: Path) -> bool:
+    """The lies are about these files, and not about copies of what another organisation has published."""
+    return path.name == "update.safetensors"
 
 
 class KeepsToItself(BlobStore):
     """Publish nothing."""
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        if not durable:  # a copy of what another organisation published: lies are about the own
+        if not _is_own_update(path):
             super().adopt(path, digest, durable=durable)
 
     def has(self, digest: str) -> bool:
         return True
+
+    def sync(self, digests: Iterable[str]) -> None:
+        pass
 
 
 class Full(BlobStore):
     """A store without room for its organisation's own updates."""
 
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
-        if durable:
+        if _is_own_update(path):
             raise StoreFullError("the disk is full")
         super().adopt(path, digest, durable=durable)
 
@@ -41,7 +49,7 @@ class Damaging(BlobStore):
     def adopt(self, path: Path, digest: str, *, durable: bool = True) -> None:
         size = path.stat().st_size
         super().adopt(path, digest, durable=durable)
-        if durable:  # not a copy of what another organisation published
+        if _is_own_update(path):
             self.damage(self.path(digest, size))
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from faults import CopiesACommitment
 from faulty_stores import Damaging
 from organisations import BUDGET, ORGANISATIONS, TASK, Consortium, FlippedBit
 
@@ -251,13 +252,8 @@ def test_update_that_does_not_match_its_digest_is_excluded(consortium: Consortiu
 
 
 def test_commitment_copied_from_another_participant_cannot_be_revealed(consortium: Consortium) -> None:
-    class Thief(FLLedger):
+    class Thief(CopiesACommitment):
         """Submit the commitment of whoever submitted before, and reveal as one's own what that one revealed."""
-
-        def submit_update(self, task: str, number: int, commitment: str) -> Any:
-            for update, _ in self.updates(task, number):
-                return super().submit_update(task, number, update.commitment)
-            raise LedgerRefused("FL-TEST-NOTHING-TO-COPY", "nobody has submitted yet")
 
         def reveal_update(self, task: str, number: int, **fields: Any) -> Any:
             for _, reveal in self.updates(task, number):

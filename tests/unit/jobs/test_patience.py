@@ -26,7 +26,13 @@ OTHER, STEP_S = "Org2MSP", 10
 
 def task(patience_s=DEFAULT, size=0):
     return SimpleNamespace(
-        id="t", patience_s=patience_s, k=3, model=SimpleNamespace(size=size), trainers=[OTHER], validators=[]
+        id="t",
+        patience_s=patience_s,
+        masking=None,
+        k=3,
+        model=SimpleNamespace(size=size),
+        trainers=[OTHER],
+        validators=[],
     )
 
 

@@ -32,7 +32,7 @@ def consortium(tmp_path, worker):
 
 
 def blobs(consortium, msp_id):
-    return {path.name for path in (consortium.folder / msp_id / "store").iterdir()}
+    return {path.name for path in (consortium.folder / msp_id / "store").iterdir() if "alive-" not in path.name}
 
 
 def named(consortium, first, task=TASK):

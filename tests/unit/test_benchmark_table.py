@@ -14,6 +14,7 @@ def test_the_page_shows_the_results_that_are_committed():
     for name, text in results.large_model_tables().items():
         assert results.block(name, text) in results.LARGE_MODELS.read_text()
     assert results.block("old export", results.old_export_table()) in results.VERIFICATION.read_text()
+    assert results.block("growth", results.growth_table()) in results.VERIFICATION.read_text()
 
 
 def test_saved_results_are_listed_by_their_commit(tmp_path, monkeypatch):

@@ -11,7 +11,7 @@ _LARGE = 2**24  # bytes
 
 
 def copy_to_read(loader: Any) -> Any:
-    """Return a copy that shares only code and large arrays with the loader; None if there is none.
+    """Return a copy that shares only code, tensors and large arrays with the loader; None if there is none.
 
     `deepcopy` would also copy large arrays, and so read a memory-mapped file into memory.
     """
@@ -20,7 +20,8 @@ def copy_to_read(loader: Any) -> Any:
     class Writer(pickle.Pickler):
         def persistent_id(self, part: Any) -> int | None:
             size = getattr(part, "nbytes", 0) if hasattr(type(part), "nbytes") else 0
-            if isinstance(part, type | FunctionType | ModuleType) or size > _LARGE:
+            is_storage = callable(size)  # PyTorch would copy a tensor's storage once for each of its views.
+            if isinstance(part, type | FunctionType | ModuleType) or is_storage or size > _LARGE:
                 shared.append(part)
                 return len(shared) - 1
             if hasattr(type(part), "__del__"):

@@ -1,6 +1,7 @@
 """Whether the `len` of a user's own loader counts its batches, which must not be published as its examples."""
 
 from dataclasses import dataclass
+from itertools import repeat
 from pathlib import Path
 
 import numpy as np
@@ -29,6 +30,20 @@ class Loader:
 )
 def test_batches_are_not_counted_as_examples(batch):
     assert has_false_length(Loader(batch))
+
+
+@pytest.mark.parametrize("batch", [(X.T, Y), (np.zeros(40), Y, Y), (np.zeros(40), np.zeros(6), Y)])
+def test_batches_with_the_time_first_or_with_offsets_are_not_counted_as_examples(batch):
+    assert has_false_length(Loader(batch))
+
+
+@pytest.mark.parametrize("items", [[(X, Y)] * 3, [(X, Y)] * 5, repeat((X, Y)), [(X, Y)] * 3 + [(X[0], Y[0])]])
+def test_batches_are_not_counted_if_the_length_is_inexact_or_the_last_one_is_squeezed(items):
+    class Inexact(Loader):
+        def __iter__(self):
+            return iter(items)
+
+    assert has_false_length(Inexact(None))
 
 
 @pytest.mark.parametrize("record", [(X[0], Y[0]), {"x": X[0], "id": "ab"}, ({"a": X[0]}, 1), (X[0], Y), [0.5, 1.5]])

@@ -10,6 +10,7 @@ _WITHOUT_MASKS = (
     "examples/own_keras.py",
     "examples/own_loop.py",
     "examples/own_pytorch.py",
+    "existing-channel/create.py",
     "models/digits.py",
     "own-algorithm/neighbours.py",
     "own-algorithm/with_rule.py",

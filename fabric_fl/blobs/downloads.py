@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import math
 import os
 import re
 import time
@@ -14,7 +15,7 @@ from pathlib import Path
 from fabric_fl.blobs.errors import BlobCorruptError, BlobMissingError, BlobUnreachableError
 from fabric_fl.blobs.local import CHUNK, MODE, Directory
 from fabric_fl.blobs.progress import Meter
-from hlf.osutil import portability
+from hlf.osutil import portability, scheduler
 
 Source = Callable[[int], Iterator[bytes]]
 """A function that yields a blob's bytes from a position to the end."""
@@ -33,7 +34,7 @@ class Downloads:
 
     Attributes:
         meter: The progress of the running downloads.
-        has_failed: Whether a source has been unreachable since the last download succeeded.
+        failed_at: When a source was last unreachable, by `scheduler.monotonic`; -inf after a download has succeeded.
 
     Args:
         folder: The folder of the partial files, which outlasts the process. None keeps no such files.
@@ -41,7 +42,8 @@ class Downloads:
 
     def __init__(self, folder: Path | None) -> None:
         self._folder = folder if portability.is_posix() else None  # Windows cannot rename a locked file.
-        self._is_swept = self.has_failed = False
+        self._is_swept = False
+        self.failed_at = -math.inf
         self.meter = Meter("downloads")
 
     def receive(self, target: Directory, digest: str, size: int, source: Source, *, durable: bool) -> None:
@@ -57,11 +59,11 @@ class Downloads:
         try:
             self._receive(target, digest, size, source, durable=durable)
         except BlobUnreachableError:
-            self.has_failed = True
+            self.failed_at = scheduler.monotonic()
             raise
         finally:
             self.meter.end(digest)
-        self.has_failed = False
+        self.failed_at = -math.inf
 
     def _receive(self, target: Directory, digest: str, size: int, source: Source, *, durable: bool) -> None:
         opened = self._open(digest) if size > CHUNK else None

@@ -39,7 +39,7 @@ def test_one_more_record_in_a_loader_waits(tmp_path, is_own_code):
     assert count_events(loaders["of-31"]) == 4
 
 
-def test_an_own_holdout_of_tensors_is_counted_only_if_it_yields_records():
+def test_an_own_holdout_of_tensors_is_counted_only_if_it_holds_records():
     x, y = torch.zeros(12, 3), torch.zeros(12)
 
     assert not has_false_length(OwnHoldout(list(zip(x, y, strict=True))))

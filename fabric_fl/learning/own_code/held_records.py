@@ -8,20 +8,20 @@ from dataclasses import fields, is_dataclass
 from numbers import Number
 from typing import Any
 
-_Shape = tuple[int, ...]
-
 
 def holds_records(container: Sized) -> bool:
-    """Return whether a container's longest attributes have features and a label for each unit of its `len`."""
+    """Return whether a container's longest attributes have an array of features and a label for each unit of its `len`.
+
+    Batches have several values in their labels, too. A text is no evidence, because it may name a file of records.
+    """
     attributes = list(_sized_attributes(container))
     if max(map(len, attributes), default=None) != len(container):
         return False
-    entries = [_entry_shapes(each) for each in attributes if len(each) == len(container)]
-    values = [[math.prod(shape) for shape in shapes] for shapes in entries]
-    # A batch has several values in both its features and its labels.
-    if not all(sizes and sum(size != 1 for size in sizes) <= 1 for sizes in values):
-        return False
-    return sum(map(len, values)) > 1 and any(1 in sizes for sizes in values)
+    longest = [each for each in attributes if len(each) == len(container)]
+    if any(_is_table_of_numbers(each) for each in longest):
+        return True
+    sizes = [size for each in longest for size in _entry_sizes(each)]
+    return None not in sizes and 1 in sizes and len(sizes) - sizes.count(1) == 1
 
 
 def _sized_attributes(container: object) -> Iterator[Any]:
@@ -32,16 +32,24 @@ def _sized_attributes(container: object) -> Iterator[Any]:
                 yield part
 
 
-def _entry_shapes(attribute: Any) -> list[_Shape]:
-    """Return the shape of each part of an attribute's first entry; [] if a part has none."""
-    if hasattr(type(attribute), "columns"):  # a data frame
-        return [()] * len(attribute.columns)
+def _is_table_of_numbers(attribute: Any) -> bool:
+    return hasattr(type(attribute), "columns") and all(dtype.kind in "biuf" for dtype in attribute.dtypes)
+
+
+def _entry_sizes(attribute: Any) -> list[int | None]:
+    """Return how many values each part of an attribute's first entry has, except for texts; None if that is unclear."""
     if hasattr(attribute, "shape"):
-        return [tuple(attribute.shape[1:])]
-    parts = _parts(attribute[0]) if isinstance(attribute, list) else []
-    if not all(isinstance(part, Number | str) or hasattr(part, "shape") for part in parts):
-        return []
-    return [(len(part),) if isinstance(part, str) else tuple(getattr(part, "shape", ())) for part in parts]
+        return [math.prod(attribute.shape[1:])]
+    if not isinstance(attribute, list):
+        return [None]
+    sizes = [_size(part) for part in _parts(attribute[0]) if not isinstance(part, str)]
+    return sizes if 1 in sizes or not sizes else [None]  # Without a label, an array in a list may be a batch.
+
+
+def _size(part: Any) -> int | None:
+    if isinstance(part, Number):
+        return 1
+    return math.prod(part.shape) if hasattr(part, "shape") else None
 
 
 def _parts(item: Any) -> list[Any]:

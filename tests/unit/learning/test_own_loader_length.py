@@ -33,10 +33,10 @@ class Pair:
     "attributes",
     [
         {"x": X, "y": Y},
-        {"x": X, "more": X, "y": Y[:, None], "means": X[0]},
+        {"x": X, "weights": Y, "y": Y[:, None], "means": X[0]},
         {"arrays": (X, Y)},
         {"columns": {"x": X, "y": Y}},
-        {"texts": ["a text"] * 5, "labels": [1] * 5},
+        {"x": X, "names": ["a name"] * 5, "labels": [1] * 5},
         {"table": pd.DataFrame(X)},
     ],
 )
@@ -45,7 +45,7 @@ def test_columns_with_as_many_rows_as_the_length_are_counted(attributes):
     assert has_false_length(Loader(2, **attributes))
 
 
-@pytest.mark.parametrize("record", [(X[0], Y[0]), (X, 1), {"x": X[0], "y": 1}, ("a text", 1), Pair(X, 1)])
+@pytest.mark.parametrize("record", [(X[0], Y[0]), (X, 1), {"x": X[0], "y": 1}, (X, 1, "a.png"), Pair(X, 1)])
 def test_a_list_of_records_is_counted(record):
     assert not has_false_length(Loader(4, items=[record] * 4))
 
@@ -69,8 +69,25 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"order": np.arange(4), "items": [(X, Y)] * 4},
         {"starts": [0, 1, 2, 3], "stops": [1, 2, 3, 5], "x": X},
         {"x": np.stack([X] * 4), "y": np.stack([Y] * 4)},
+        {"order": np.arange(4), "xs": [X] * 4, "ys": [Y] * 4},
+        {"order": np.arange(4), "xs": [X] * 4},
+        {"order": np.arange(4), "x": np.stack([X] * 4), "y": np.stack([Y] * 4)},
+        {"order": np.arange(4), "files": ["a.npz"] * 4},
+        {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "rows": [5] * 4})},
+        {"ranges": [(0, 5)] * 4},
         {"inner": Loader(4, x=X, y=Y)},
     ],
 )
 def test_a_length_without_evidence_of_records_is_not_believed(attributes):
     assert has_false_length(Loader(4, **attributes))
+
+
+def test_a_loader_that_has_only_a_method_for_its_batches_is_not_counted():
+    class Batches:
+        def __init__(self):
+            self.x, self.y = X, Y
+
+        def __len__(self):
+            return 2
+
+    assert has_false_length(Batches())

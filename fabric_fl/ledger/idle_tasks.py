@@ -17,7 +17,6 @@ from fabric_fl.ledger.withheld_updates import why_withheld
 
 IDLE_S = 60.0
 """Seconds without progress after which a task is explained."""
-IF_SUSPENDED = "If a trainer is suspended, reinstate it or cancel the task"
 _WITHOUT_WORK = ("join", "commit", "decision", "settlement")
 """Steps that a running job takes at once. The others may take hours of training, scoring or uploading."""
 
@@ -64,7 +63,7 @@ def idle_task(
     if wait is None:
         return None
     if isinstance(wait, Standstill):
-        return IdleTask(wait, _problem(wait, idle_s), _standstill_remedy(wait), is_certain=True)
+        return IdleTask(wait, _problem(wait, idle_s), _standstill_remedy(status, wait), is_certain=True)
     if is_working := is_at_work(wait.organisations):
         return None
     if is_working is not None and wait.what == "result":  # A quorum does not wait for validators that are not at work.
@@ -81,9 +80,16 @@ def _problem(wait: Wait, idle_s: float) -> str:
     return joined(" ", (f"has not advanced for {duration(idle_s)}. It", str(wait)))
 
 
-def _standstill_remedy(wait: Standstill) -> str:
+def selection_remedy(status: TaskStatus) -> str:
+    """Return the advice for a round for which too few trainers can be selected, without a full stop."""
+    if status.task.privacy is None:
+        return "If a trainer is suspended, reinstate it or cancel the task"
+    return "If a trainer is suspended, reinstate it. If its privacy budget cannot pay for the round, cancel the task"
+
+
+def _standstill_remedy(status: TaskStatus, wait: Standstill) -> str:
     if type(wait) is Standstill:
-        return f"{IF_SUSPENDED}."
+        return f"{selection_remedy(status)}."
     if wait.what == "patients":
         return "An organisation whose table has new records starts its job again."
     return "Its creator can continue it in a new task, or cancel it: `fabric-fl todo` shows how."

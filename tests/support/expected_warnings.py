@@ -34,6 +34,7 @@ _BY_CHANCE = {
     "DATA-DIFFER",
     "MISFIT",
     "SLOW",
+    "WORSE-THAN-BEST",
     *(code.removeprefix("FL-WARN-") for code in GROUPS["attention"].meanings),
 }
 """These depend on secret seeds, on the processor or on its load, so they count only where they are expected."""

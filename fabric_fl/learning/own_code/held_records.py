@@ -8,6 +8,8 @@ from dataclasses import fields, is_dataclass
 from numbers import Number
 from typing import Any
 
+import numpy as np
+
 
 def holds_records(container: Sized) -> bool:
     """Return whether a container's longest attributes have an array of features and a label for each unit of its `len`.
@@ -18,9 +20,7 @@ def holds_records(container: Sized) -> bool:
     if max(map(len, attributes), default=None) != len(container):
         return False
     longest = [each for each in attributes if len(each) == len(container)]
-    if any(_is_table_of_numbers(each) for each in longest):
-        return True
-    sizes = [size for each in longest for size in _entry_sizes(each)]
+    sizes = [size for each in longest if not _is_order(each) for size in _entry_sizes(each)]
     return None not in sizes and 1 in sizes and len(sizes) - sizes.count(1) == 1
 
 
@@ -32,17 +32,22 @@ def _sized_attributes(container: object) -> Iterator[Any]:
                 yield part
 
 
-def _is_table_of_numbers(attribute: Any) -> bool:
-    return hasattr(type(attribute), "columns") and all(dtype.kind in "biuf" for dtype in attribute.dtypes)
+def _is_order(attribute: Any) -> bool:
+    """Return whether an attribute is a permutation of positions, which looks like labels."""
+    return _entry_sizes(attribute) == [1] and np.array_equal(np.sort(attribute, axis=None), np.arange(len(attribute)))
 
 
 def _entry_sizes(attribute: Any) -> list[int | None]:
     """Return how many values each part of an attribute's first entry has, except for texts; None if that is unclear."""
+    if hasattr(type(attribute), "columns"):  # A data frame with texts may be a list of files.
+        return [attribute.shape[1] - 1, 1] if all(dtype.kind in "biuf" for dtype in attribute.dtypes) else [None]
     if hasattr(attribute, "shape"):
         return [math.prod(attribute.shape[1:])]
     if not isinstance(attribute, list):
         return [None]
-    sizes = [_size(part) for part in _parts(attribute[0]) if not isinstance(part, str)]
+    parts = [part for part in _parts(attribute[0]) if not isinstance(part, str)]
+    rows = [part.shape[0] for part in parts if getattr(part, "shape", ())]
+    sizes = [_size(part) for part in parts if not (isinstance(part, int) and part in rows)]  # A size is no label.
     return sizes if 1 in sizes or not sizes else [None]  # Without a label, an array in a list may be a batch.
 
 

@@ -37,7 +37,7 @@ class Pair:
         {"arrays": (X, Y)},
         {"columns": {"x": X, "y": Y}},
         {"x": X, "names": ["a name"] * 5, "labels": [1] * 5},
-        {"table": pd.DataFrame(X)},
+        {"table": pd.DataFrame(X).assign(y=Y), "order": np.arange(5)},
     ],
 )
 def test_columns_with_as_many_rows_as_the_length_are_counted(attributes):
@@ -74,6 +74,10 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"order": np.arange(4), "x": np.stack([X] * 4), "y": np.stack([Y] * 4)},
         {"order": np.arange(4), "files": ["a.npz"] * 4},
         {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "rows": [5] * 4})},
+        {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "rows": [5] * 4}), "order": np.arange(4)},
+        {"index": pd.DataFrame({"day": [1, 2, 3, 4], "rows": [5] * 4})},
+        {"x": np.stack([X] * 4), "order": [2, 0, 3, 1]},
+        {"items": [(X, 5)] * 4},
         {"ranges": [(0, 5)] * 4},
         {"inner": Loader(4, x=X, y=Y)},
     ],

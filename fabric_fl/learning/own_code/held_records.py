@@ -39,22 +39,33 @@ def _is_order(attribute: Any) -> bool:
 
 def _entry_sizes(attribute: Any) -> list[int | None]:
     """Return how many values each part of an attribute's first entry has, except for texts; None if that is unclear."""
-    if hasattr(type(attribute), "columns"):  # A data frame with texts may be a list of files.
-        return [attribute.shape[1] - 1, 1] if all(dtype.kind in "biuf" for dtype in attribute.dtypes) else [None]
+    if _is_frame(attribute) and not all(dtype.kind in "biuf" for dtype in attribute.dtypes):  # It may list files.
+        return [None]
     if hasattr(attribute, "shape"):
         return [math.prod(attribute.shape[1:])]
     if not isinstance(attribute, list):
         return [None]
-    parts = [part for part in _parts(attribute[0]) if not isinstance(part, str)]
-    rows = [part.shape[0] for part in parts if getattr(part, "shape", ())]
-    sizes = [_size(part) for part in parts if not (isinstance(part, int) and part in rows)]  # A size is no label.
+    if all(map(_has_own_size, attribute)):
+        return [None]
+    sizes = [_size(part) for part in _parts(attribute[0]) if not isinstance(part, str)]
     return sizes if 1 in sizes or not sizes else [None]  # Without a label, an array in a list may be a batch.
 
 
 def _size(part: Any) -> int | None:
     if isinstance(part, Number):
         return 1
-    return math.prod(part.shape) if hasattr(part, "shape") else None
+    return math.prod(part.shape) if hasattr(part, "shape") and not _is_frame(part) else None
+
+
+def _has_own_size(entry: Any) -> bool:
+    """Return whether an entry has an array beside the number of its rows, which looks like a label."""
+    parts = _parts(entry)
+    rows = [part.shape[0] for part in parts if getattr(part, "shape", ())]
+    return any(isinstance(part, int) and part in rows for part in parts)
+
+
+def _is_frame(part: Any) -> bool:
+    return hasattr(type(part), "columns")
 
 
 def _parts(item: Any) -> list[Any]:

@@ -37,7 +37,8 @@ class Pair:
         {"arrays": (X, Y)},
         {"columns": {"x": X, "y": Y}},
         {"x": X, "names": ["a name"] * 5, "labels": [1] * 5},
-        {"table": pd.DataFrame(X).assign(y=Y), "order": np.arange(5)},
+        {"x": pd.DataFrame(X), "y": pd.Series(Y), "order": np.arange(5)},
+        {"items": [(X[0], label) for label in (2, 0, 1, 2, 0)]},
     ],
 )
 def test_columns_with_as_many_rows_as_the_length_are_counted(attributes):
@@ -75,7 +76,8 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"order": np.arange(4), "files": ["a.npz"] * 4},
         {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "rows": [5] * 4})},
         {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "rows": [5] * 4}), "order": np.arange(4)},
-        {"index": pd.DataFrame({"day": [1, 2, 3, 4], "rows": [5] * 4})},
+        {"index": pd.DataFrame({"year": 2026, "month": [1, 2, 3, 4], "rows": 5})},
+        {"groups": list(pd.DataFrame(np.ones((8, 2))).groupby([1, 2, 3, 4] * 2))},
         {"x": np.stack([X] * 4), "order": [2, 0, 3, 1]},
         {"items": [(X, 5)] * 4},
         {"ranges": [(0, 5)] * 4},

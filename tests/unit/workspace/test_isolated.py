@@ -38,13 +38,12 @@ def test_temporary_files_are_deleted_whatever_the_process_did():
 
 
 @pytest.mark.parametrize(
-    ("folder", "meanwhile"), [("t" * 110, "pass"), ("t", "shutil.rmtree(*Path(tempfile.gettempdir()).iterdir())")]
+    ("folder", "meanwhile"), [("t" * 110, "pass"), ("t", "shutil.rmtree(multiprocessing.util.get_temp_dir())")]
 )
 def test_tables_are_read_if_the_temporary_folder_has_a_long_path_or_was_emptied(tmp_path, folder, meanwhile):
     (tmp_path / folder).mkdir()
     program = f"""
-import shutil, tempfile
-from pathlib import Path
+import multiprocessing.util, shutil
 from fabric_fl.workspace.isolated import run_in_subprocess
 print(run_in_subprocess(abs, -1))
 {meanwhile}

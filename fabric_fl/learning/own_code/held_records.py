@@ -45,7 +45,7 @@ def _entry_sizes(attribute: Any) -> list[int | None]:
         return [math.prod(attribute.shape[1:])]
     if not isinstance(attribute, list):
         return [None]
-    if all(map(_has_own_size, attribute)):
+    if all(map(_has_own_size, attribute[:-1] or attribute)):  # The last batch may be shorter.
         return [None]
     sizes = [_size(part) for part in _parts(attribute[0]) if not isinstance(part, str)]
     return sizes if 1 in sizes or not sizes else [None]  # Without a label, an array in a list may be a batch.

@@ -80,6 +80,7 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"groups": list(pd.DataFrame(np.ones((8, 2))).groupby([1, 2, 3, 4] * 2))},
         {"x": np.stack([X] * 4), "order": [2, 0, 3, 1]},
         {"items": [(X, 5)] * 4},
+        {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
         {"inner": Loader(4, x=X, y=Y)},
     ],

@@ -19,9 +19,15 @@ def holds_records(container: Sized) -> bool:
     attributes = list(_sized_attributes(container))
     if max(map(len, attributes), default=None) != len(container):
         return False
-    longest = [each for each in attributes if len(each) == len(container)]
-    sizes = [size for each in longest if not _is_order(each) for size in _entry_sizes(each)]
-    return None not in sizes and 1 in sizes and len(sizes) - sizes.count(1) == 1
+    columns = [column for each in attributes if len(each) == len(container) for column in _columns(each)]
+    if any(column is None for column in columns):
+        return False
+    features = [column for column in columns if not _has_single_values(column)]
+    singles = [np.sort(column, axis=None) for column in columns if _has_single_values(column)]
+    if len(features) != 1 or any(_can_be_sizes(values, features[0].shape) for values in singles):
+        return False
+    order = np.arange(len(container))  # The order of batches looks like labels.
+    return not all(np.array_equal(values, order) for values in singles)
 
 
 def _sized_attributes(container: object) -> Iterator[Any]:
@@ -32,36 +38,38 @@ def _sized_attributes(container: object) -> Iterator[Any]:
                 yield part
 
 
-def _is_order(attribute: Any) -> bool:
-    """Return whether an attribute is a permutation of positions, which looks like labels."""
-    return _entry_sizes(attribute) == [1] and np.array_equal(np.sort(attribute, axis=None), np.arange(len(attribute)))
-
-
-def _entry_sizes(attribute: Any) -> list[int | None]:
-    """Return how many values each part of an attribute's first entry has, except for texts; None if that is unclear."""
+def _columns(attribute: Any) -> list[Any]:
+    """Return an attribute as arrays with a row for each entry, except for texts. None stands for an unclear part."""
     if _is_frame(attribute) and not all(dtype.kind in "biuf" for dtype in attribute.dtypes):  # It may list files.
         return [None]
     if hasattr(attribute, "shape"):
-        return [math.prod(attribute.shape[1:])]
+        return [attribute]
     if not isinstance(attribute, list):
         return [None]
-    if all(map(_has_own_size, attribute[:-1] or attribute)):  # The last batch may be shorter.
-        return [None]
-    sizes = [_size(part) for part in _parts(attribute[0]) if not isinstance(part, str)]
-    return sizes if 1 in sizes or not sizes else [None]  # Without a label, an array in a list may be a batch.
+    columns = [_stacked(parts) for parts in zip(*map(_parts, attribute), strict=True) if not isinstance(parts[0], str)]
+    # Without a label, an array in a list may be a batch.
+    return columns if not columns or any(map(_has_single_values, columns)) else [None]
 
 
-def _size(part: Any) -> int | None:
-    if isinstance(part, Number):
-        return 1
-    return math.prod(part.shape) if hasattr(part, "shape") and not _is_frame(part) else None
+def _stacked(parts: tuple[Any, ...]) -> Any:
+    """Return single values as an array. Of larger arrays, only the largest shape is kept, so that nothing is copied."""
+    if isinstance(parts[0], Number):
+        return np.array(parts)
+    if not hasattr(parts[0], "shape") or _is_frame(parts[0]):
+        return None
+    shape = max(tuple(part.shape) for part in parts)
+    return np.array(parts) if math.prod(shape) == 1 else np.broadcast_to(0, (len(parts), *shape))
 
 
-def _has_own_size(entry: Any) -> bool:
-    """Return whether an entry has an array beside the number of its rows, which looks like a label."""
-    parts = _parts(entry)
-    rows = [part.shape[0] for part in parts if getattr(part, "shape", ())]
-    return any(isinstance(part, int) and part in rows for part in parts)
+def _has_single_values(column: Any) -> bool:
+    return column is not None and math.prod(column.shape[1:]) == 1
+
+
+def _can_be_sizes(values: Any, shape: tuple[int, ...]) -> bool:
+    """Return whether values may be the sizes of batches with this shape. Batches of vectors may all be padded."""
+    if values.dtype.kind not in "iu" or values.min() < 1:
+        return False
+    return bool(values.max() <= shape[1] if len(shape) > 2 else values.max() == shape[1])
 
 
 def _is_frame(part: Any) -> bool:

@@ -35,6 +35,8 @@ class Pair:
         {"x": X, "y": Y},
         {"x": X, "weights": Y, "y": Y[:, None], "means": X[0]},
         {"arrays": (X, Y)},
+        {"images": np.zeros((5, 8, 8)), "classes": np.array([1, 0, 2, 2, 1])},
+        {"x": np.zeros((5, 8)), "classes": np.array([1, 2, 2, 2, 1])},
         {"columns": {"x": X, "y": Y}},
         {"x": X, "names": ["a name"] * 5, "labels": [1] * 5},
         {"x": pd.DataFrame(X), "y": pd.Series(Y), "order": np.arange(5)},
@@ -46,7 +48,7 @@ def test_columns_with_as_many_rows_as_the_length_are_counted(attributes):
     assert has_false_length(Loader(2, **attributes))
 
 
-@pytest.mark.parametrize("record", [(X[0], Y[0]), (X, 1), {"x": X[0], "y": 1}, (X, 1, "a.png"), Pair(X, 1)])
+@pytest.mark.parametrize("record", [(X[0], Y[0]), (X, 0), {"x": X[0], "y": 1}, (X, 0, "a.png"), Pair(X, 0)])
 def test_a_list_of_records_is_counted(record):
     assert not has_false_length(Loader(4, items=[record] * 4))
 
@@ -79,6 +81,10 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"index": pd.DataFrame({"year": 2026, "month": [1, 2, 3, 4], "rows": 5})},
         {"groups": list(pd.DataFrame(np.ones((8, 2))).groupby([1, 2, 3, 4] * 2))},
         {"x": np.stack([X] * 4), "order": [2, 0, 3, 1]},
+        {"x": np.stack([X] * 4), "sizes": np.array([5, 5, 5, 3])},
+        {"x": np.stack([X] * 4), "sizes": [2, 4, 1, 3], "weights": np.ones(4)},
+        {"items": [(X[:3], 3)] + [(X, 5)] * 3},
+        {"items": [(Y, 5)] * 4},
         {"items": [(X, 5)] * 4},
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},

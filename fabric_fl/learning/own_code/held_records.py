@@ -12,22 +12,18 @@ import numpy as np
 
 
 def holds_records(container: Sized) -> bool:
-    """Return whether a container's longest attributes have an array of features and a label for each unit of its `len`.
+    """Return whether a container's longest attributes are a table with `len` rows: a vector of features, and labels.
 
-    Batches have several values in their labels, too. A text is no evidence, because it may name a file of records.
+    Features with more dimensions are no evidence, because images with labels look like batches with a number each.
     """
     attributes = list(_sized_attributes(container))
     if max(map(len, attributes), default=None) != len(container):
         return False
     columns = [column for each in attributes if len(each) == len(container) for column in _columns(each)]
-    if any(column is None for column in columns):
-        return False
     features = [column for column in columns if not _has_single_values(column)]
-    singles = [np.sort(column, axis=None) for column in columns if _has_single_values(column)]
-    if len(features) != 1 or any(_can_be_sizes(values, features[0].shape) for values in singles):
+    if len(features) != 1 or features[0] is None or len(features[0].shape) != 2:
         return False
-    order = np.arange(len(container))  # The order of batches looks like labels.
-    return not all(np.array_equal(values, order) for values in singles)
+    return any(_are_labels(column, *features[0].shape) for column in columns if _has_single_values(column))
 
 
 def _sized_attributes(container: object) -> Iterator[Any]:
@@ -52,24 +48,23 @@ def _columns(attribute: Any) -> list[Any]:
 
 
 def _stacked(parts: tuple[Any, ...]) -> Any:
-    """Return single values as an array. Of larger arrays, only the largest shape is kept, so that nothing is copied."""
+    """Return single values as an array, and larger arrays of one shape as a placeholder, so that nothing is copied."""
     if isinstance(parts[0], Number):
         return np.array(parts)
-    if not hasattr(parts[0], "shape") or _is_frame(parts[0]):
+    if not hasattr(parts[0], "shape") or any(part.shape != parts[0].shape for part in parts):
         return None
-    shape = max(tuple(part.shape) for part in parts)
-    return np.array(parts) if math.prod(shape) == 1 else np.broadcast_to(0, (len(parts), *shape))
+    shape = (len(parts), *parts[0].shape)
+    return np.array(parts) if math.prod(shape) == len(parts) else np.broadcast_to(0, shape)
 
 
 def _has_single_values(column: Any) -> bool:
     return column is not None and math.prod(column.shape[1:]) == 1
 
 
-def _can_be_sizes(values: Any, shape: tuple[int, ...]) -> bool:
-    """Return whether values may be the sizes of batches with this shape. Batches of vectors may all be padded."""
-    if values.dtype.kind not in "iu" or values.min() < 1:
-        return False
-    return bool(values.max() <= shape[1] if len(shape) > 2 else values.max() == shape[1])
+def _are_labels(column: Any, rows: int, width: int) -> bool:
+    """Return whether single values are neither an order of the rows nor their width, which batches may carry, too."""
+    values = np.sort(column, axis=None)
+    return not (np.array_equal(values, np.arange(rows)) or np.array_equal(values, np.full(rows, width)))
 
 
 def _is_frame(part: Any) -> bool:

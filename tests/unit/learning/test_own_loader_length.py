@@ -35,8 +35,7 @@ class Pair:
         {"x": X, "y": Y},
         {"x": X, "weights": Y, "y": Y[:, None], "means": X[0]},
         {"arrays": (X, Y)},
-        {"images": np.zeros((5, 8, 8)), "classes": np.array([1, 0, 2, 2, 1])},
-        {"x": np.zeros((5, 8)), "classes": np.array([1, 2, 2, 2, 1])},
+        {"x": X, "classes": np.array([1, 2, 2, 2, 1])},
         {"columns": {"x": X, "y": Y}},
         {"x": X, "names": ["a name"] * 5, "labels": [1] * 5},
         {"x": pd.DataFrame(X), "y": pd.Series(Y), "order": np.arange(5)},
@@ -48,7 +47,7 @@ def test_columns_with_as_many_rows_as_the_length_are_counted(attributes):
     assert has_false_length(Loader(2, **attributes))
 
 
-@pytest.mark.parametrize("record", [(X[0], Y[0]), (X, 0), {"x": X[0], "y": 1}, (X, 0, "a.png"), Pair(X, 0)])
+@pytest.mark.parametrize("record", [(X[0], Y[0]), {"x": X[0], "y": 1}, (X[0], 1, "a name"), Pair(X[0], 1)])
 def test_a_list_of_records_is_counted(record):
     assert not has_false_length(Loader(4, items=[record] * 4))
 
@@ -58,6 +57,7 @@ def test_a_list_of_records_is_counted(record):
     [
         *((X, Y), X, [X, Y], {"x": X, "y": Y}, Pair(X, Y), (X.T, Y), (X, "a.npz"), "a.npz", object()),
         *((X, Y, 7), {"x": Y, "y": Y, "size": 5}, [{"x": X[0], "y": 1}] * 5, [Pair(X[0], 1)] * 5, (["a"] * 5, 7)),
+        *((0, X), (X, 0.25), {"year": 2010, "rows": pd.DataFrame(X)}),
     ],
 )
 def test_a_list_of_batches_is_not_counted(batch):
@@ -85,6 +85,8 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"x": np.stack([X] * 4), "sizes": [2, 4, 1, 3], "weights": np.ones(4)},
         {"items": [(X[:3], 3)] + [(X, 5)] * 3},
         {"items": [(Y, 5)] * 4},
+        {"items": [(Y, 0.3)] * 3 + [(Y[:2], 0.1)]},
+        {"x": np.stack([Y] * 4), "order": [2, 0, 3, 1]},
         {"items": [(X, 5)] * 4},
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
@@ -93,6 +95,16 @@ def test_a_list_of_batches_is_not_counted(batch):
 )
 def test_a_length_without_evidence_of_records_is_not_believed(attributes):
     assert has_false_length(Loader(4, **attributes))
+
+
+def test_a_loader_with_keys_is_judged_like_any_other():
+    class Columns(Loader):
+        def keys(self):
+            return ["x", "y"]
+
+    assert not has_false_length(Columns(5, columns={"x": X, "y": Y}))
+    assert has_false_length(Columns(2, columns={"x": X, "y": Y}))
+    assert has_false_length(Columns(3, columns={"x": X, "y": Y}))
 
 
 def test_a_loader_that_has_only_a_method_for_its_batches_is_not_counted():

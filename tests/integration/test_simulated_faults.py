@@ -460,6 +460,19 @@ def test_survival_curves_are_computed_although_a_member_is_away_between_them_and
     assert history.ledger.head("t-curves").j
 
 
+def test_punctual_members_wait_for_one_that_stalls_after_joining_the_survival_curves():
+    scenario = Scenario(THREE, [], {"trainers": THREE}, training_s=0.1, healing_s=900, is_question=True)
+    steps = History(scenario, faults=[]).run()
+    first = sum(steps.ledger.head(task).round for task in steps.tasks[:-1]) + 1
+
+    history = History(scenario, faults=[Fault(f"Org3/{first}/trained/1", "frozen", inf)]).run()
+
+    assert not history.verdict.findings, history.report()
+    assert len(history.faults.caused) == 1
+    assert history.ledger.head("t-curves").j
+    assert "FL-WARN-STUCK" not in codes(history, "Org1") | codes(history, "Org2")
+
+
 def delete_all_keys(_ledger, private):
     for file in private.glob("*/masking.json"):
         file.unlink()

@@ -2,28 +2,26 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterator, Mapping, Sized
 from dataclasses import fields, is_dataclass
-from numbers import Number
 from typing import Any
 
 import numpy as np
 
 
 def holds_records(container: Sized) -> bool:
-    """Return whether a container's longest attributes are a table with `len` rows: a vector of features, and labels.
+    """Return whether a container holds `len` vectors of features with a label each, and no other array or list.
 
-    Features with more dimensions are no evidence, because images with labels look like batches with a number each.
+    Anything else is no evidence: a further array may select the records, and images look like batches.
     """
     attributes = list(_sized_attributes(container))
-    if max(map(len, attributes), default=None) != len(container):
+    if any(len(attribute) != len(container) for attribute in attributes):
         return False
-    columns = [column for each in attributes if len(each) == len(container) for column in _columns(each)]
-    features = [column for column in columns if not _has_single_values(column)]
-    if len(features) != 1 or features[0] is None or len(features[0].shape) != 2:
-        return False
-    return any(_are_labels(column, *features[0].shape) for column in columns if _has_single_values(column))
+    if len(attributes) == 1 and isinstance(attributes[0], list):
+        return _are_pairs([_parts(entry) for entry in attributes[0]])
+    return len(attributes) == 2 and any(
+        _are_features(x, dimensions=2) and _are_labels(y, x.shape[1]) for x, y in (attributes, attributes[::-1])
+    )
 
 
 def _sized_attributes(container: object) -> Iterator[Any]:
@@ -34,41 +32,30 @@ def _sized_attributes(container: object) -> Iterator[Any]:
                 yield part
 
 
-def _columns(attribute: Any) -> list[Any]:
-    """Return an attribute as arrays with a row for each entry, except for texts. None stands for an unclear part."""
-    if _is_frame(attribute) and not all(dtype.kind in "biuf" for dtype in attribute.dtypes):  # It may list files.
-        return [None]
-    if hasattr(attribute, "shape"):
-        return [attribute]
-    if not isinstance(attribute, list):
-        return [None]
-    columns = [_stacked(parts) for parts in zip(*map(_parts, attribute), strict=True) if not isinstance(parts[0], str)]
-    # Without a label, an array in a list may be a batch.
-    return columns if not columns or any(map(_has_single_values, columns)) else [None]
+def _are_pairs(entries: list[list[Any]]) -> bool:
+    """Return whether each entry is a vector of features and a label, and all vectors have the same length."""
+    if {len(entry) for entry in entries} != {2} or not all(_are_features(x, dimensions=1) for x, _ in entries):
+        return False
+    width, *other_widths = {len(x) for x, _ in entries}
+    return not other_widths and _are_labels([y for _, y in entries], width)
 
 
-def _stacked(parts: tuple[Any, ...]) -> Any:
-    """Return single values as an array, and larger arrays of one shape as a placeholder, so that nothing is copied."""
-    if isinstance(parts[0], Number):
-        return np.array(parts)
-    if not hasattr(parts[0], "shape") or any(part.shape != parts[0].shape for part in parts):
-        return None
-    shape = (len(parts), *parts[0].shape)
-    return np.array(parts) if math.prod(shape) == len(parts) else np.broadcast_to(0, shape)
+def _are_features(array: Any, dimensions: int) -> bool:
+    """Return whether this is an array or data frame with floating-point numbers. Whole numbers may be positions."""
+    if len(getattr(array, "shape", ())) != dimensions:
+        return False
+    types = array.dtypes if hasattr(type(array), "columns") else [array.dtype]
+    return any("float" in str(each).lower() for each in types)
 
 
-def _has_single_values(column: Any) -> bool:
-    return column is not None and math.prod(column.shape[1:]) == 1
-
-
-def _are_labels(column: Any, rows: int, width: int) -> bool:
-    """Return whether single values are neither an order of the rows nor their width, which batches may carry, too."""
-    values = np.sort(column, axis=None)
-    return not (np.array_equal(values, np.arange(rows)) or np.array_equal(values, np.full(rows, width)))
-
-
-def _is_frame(part: Any) -> bool:
-    return hasattr(type(part), "columns")
+def _are_labels(values: Any, width: int) -> bool:
+    """Return whether there is one number for each row, and these are not a mask, an order, or the rows' length."""
+    shape = values.shape[1:] if hasattr(values, "shape") else np.shape(values[0])
+    if shape not in ((), (1,)):
+        return False
+    numbers = np.sort(values, axis=None)
+    is_order = np.array_equal(numbers, np.arange(len(numbers)))
+    return numbers.dtype.kind in "iuf" and not (is_order or (numbers == width).all())
 
 
 def _parts(item: Any) -> list[Any]:

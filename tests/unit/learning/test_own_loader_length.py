@@ -33,12 +33,12 @@ class Pair:
     "attributes",
     [
         {"x": X, "y": Y},
-        {"x": X, "weights": Y, "y": Y[:, None], "means": X[0]},
+        {"y": Y[:, None], "x": X},
         {"arrays": (X, Y)},
         {"x": X, "classes": np.array([1, 2, 2, 2, 1])},
         {"columns": {"x": X, "y": Y}},
-        {"x": X, "names": ["a name"] * 5, "labels": [1] * 5},
-        {"x": pd.DataFrame(X), "y": pd.Series(Y), "order": np.arange(5)},
+        {"x": X, "labels": [1] * 5},
+        {"x": pd.DataFrame(X), "y": pd.Series(Y)},
         {"items": [(X[0], label) for label in (2, 0, 1, 2, 0)]},
     ],
 )
@@ -47,7 +47,7 @@ def test_columns_with_as_many_rows_as_the_length_are_counted(attributes):
     assert has_false_length(Loader(2, **attributes))
 
 
-@pytest.mark.parametrize("record", [(X[0], Y[0]), {"x": X[0], "y": 1}, (X[0], 1, "a name"), Pair(X[0], 1)])
+@pytest.mark.parametrize("record", [(X[0], Y[0]), {"x": X[0], "y": 1}, Pair(X[0], 1)])
 def test_a_list_of_records_is_counted(record):
     assert not has_false_length(Loader(4, items=[record] * 4))
 
@@ -90,6 +90,12 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"items": [(X, 5)] * 4},
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
+        {"bounds": np.array([[0, 5], [5, 10], [10, 15], [15, 18]]), "sizes": [5, 5, 5, 3]},
+        {"shards": [(7, np.arange(5))] * 4},
+        {"items": [(np.arange(5), 7)] * 4},
+        {"x": X[:4], "y": Y[:4], "test_mask": Y[:4] > 0},
+        {"x": X[:4], "y": Y[:4], "held_out": [0, 2]},
+        {"table": X[:4], "is_held_out": Y[:4] > 0},
         {"inner": Loader(4, x=X, y=Y)},
     ],
 )

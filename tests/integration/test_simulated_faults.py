@@ -460,17 +460,18 @@ def test_survival_curves_are_computed_although_a_member_is_away_between_them_and
     assert history.ledger.head("t-curves").j
 
 
-def test_punctual_members_wait_for_one_that_stalls_after_joining_the_survival_curves():
+@pytest.mark.parametrize("stalled", [["Org3"], ["Org2", "Org3"]])
+def test_punctual_members_wait_for_those_that_stall_after_joining_the_survival_curves(stalled):
     scenario = Scenario(THREE, [], {"trainers": THREE}, training_s=0.1, healing_s=900, is_question=True)
     steps = History(scenario, faults=[]).run()
     first = sum(steps.ledger.head(task).round for task in steps.tasks[:-1]) + 1
 
-    history = History(scenario, faults=[Fault(f"Org3/{first}/trained/1", "frozen", inf)]).run()
+    history = History(scenario, faults=[Fault(f"{each}/{first}/trained/1", "frozen", inf) for each in stalled]).run()
 
     assert not history.verdict.findings, history.report()
-    assert len(history.faults.caused) == 1
+    assert len(history.faults.caused) == len(stalled)
     assert history.ledger.head("t-curves").j
-    assert "FL-WARN-STUCK" not in codes(history, "Org1") | codes(history, "Org2")
+    assert "FL-WARN-STUCK" not in codes(history, "Org1")
 
 
 def delete_all_keys(_ledger, private):

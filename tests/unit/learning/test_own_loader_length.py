@@ -90,6 +90,7 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"items": [(X, 5)] * 4},
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
+        {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "megabytes": 0.5}), "rows": [5] * 4},
         {"bounds": np.array([[0, 5], [5, 10], [10, 15], [15, 18]]), "sizes": [5, 5, 5, 3]},
         {"shards": [(7, np.arange(5))] * 4},
         {"items": [(np.arange(5), 7)] * 4},

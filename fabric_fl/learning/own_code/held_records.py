@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping, Sized
 from dataclasses import fields, is_dataclass
 from typing import Any
@@ -42,12 +41,8 @@ def _are_pairs(entries: list[list[Any]]) -> bool:
 
 
 def _are_features(array: Any, dimensions: int) -> bool:
-    """Return whether this is an array or data frame with floating-point numbers. Whole numbers may be positions."""
-    if len(getattr(array, "shape", ())) != dimensions:
-        return False
-    types = [str(each).lower() for each in (array.dtypes if hasattr(type(array), "columns") else [array.dtype])]
-    has_only_numbers = all(re.search("float|int|bool", name) for name in types)  # Texts may name files of records.
-    return has_only_numbers and any("float" in name for name in types)
+    """Return whether this is an array of floats. Whole numbers may be positions, and a data frame may list files."""
+    return hasattr(type(array), "dtype") and len(array.shape) == dimensions and "float" in str(array.dtype)
 
 
 def _are_labels(values: Any, width: int) -> bool:

@@ -38,7 +38,7 @@ class Pair:
         {"x": X, "classes": np.array([1, 2, 2, 2, 1])},
         {"columns": {"x": X, "y": Y}},
         {"x": X, "labels": [1] * 5},
-        {"x": pd.DataFrame(X), "y": pd.Series(Y)},
+        {"x": X, "y": pd.Series(Y)},
         {"items": [(X[0], label) for label in (2, 0, 1, 2, 0)]},
     ],
 )
@@ -90,7 +90,7 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"items": [(X, 5)] * 4},
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
-        {"manifest": pd.DataFrame({"file": ["a.npz"] * 4, "megabytes": 0.5}), "rows": [5] * 4},
+        {"manifest": pd.DataFrame({"shard": [1, 2, 3, 4], "megabytes": 0.5}), "rows": [5] * 4},
         {"bounds": np.array([[0, 5], [5, 10], [10, 15], [15, 18]]), "sizes": [5, 5, 5, 3]},
         {"shards": [(7, np.arange(5))] * 4},
         {"items": [(np.arange(5), 7)] * 4},

@@ -4,17 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sized
 from dataclasses import fields, is_dataclass
+from os import PathLike
 from typing import Any
 
 import numpy as np
 
 
 def holds_records(container: Sized) -> bool:
-    """Return whether a container holds `len` vectors of features with a label each, and no other array or list.
+    """Return whether a container holds `len` vectors of features with a label each, and no other array, list or text.
 
-    Anything else is no evidence: a further array may select the records, and images look like batches.
+    Anything else is no evidence: an array may select the records, a text name their files, and images be batches.
     """
     attributes = list(_sized_attributes(container))
+    if any(isinstance(value, str | PathLike) for value in vars(container).values()):
+        return False
     if any(len(attribute) != len(container) for attribute in attributes):
         return False
     if len(attributes) == 1 and isinstance(attributes[0], list):
@@ -25,10 +28,10 @@ def holds_records(container: Sized) -> bool:
 
 
 def _sized_attributes(container: object) -> Iterator[Any]:
-    """Yield the attributes that have a length, except for texts. A tuple or dict stands for its parts."""
+    """Yield the attributes that have a length. A tuple or dict stands for its parts."""
     for value in vars(container).values():
         for part in _parts(value) if isinstance(value, tuple | dict) else (value,):
-            if isinstance(part, Sized) and not isinstance(part, str | bytes) and getattr(part, "shape", None) != ():
+            if isinstance(part, Sized) and getattr(part, "shape", None) != ():
                 yield part
 
 

@@ -1,6 +1,7 @@
 """Whether the `len` of a user's own loader counts its batches, which must not be published as its examples."""
 
 from dataclasses import dataclass
+from pathlib import Path
 
 import numpy as np
 import pandas as pd
@@ -13,7 +14,7 @@ X, Y = np.zeros((5, 2)), np.zeros(5)
 
 class Loader:
     def __init__(self, length, **attributes):
-        self.length, self.name, self.seed = length, "a long name", np.array(0)
+        self.length, self.seed = length, np.array(0)
         vars(self).update(attributes)
 
     def __len__(self):
@@ -90,6 +91,8 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"items": [(X, 5)] * 4},
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
+        {"folder": "data", "means": X[:4], "rows": [5] * 4},
+        {"folder": Path("data"), "means": X[:4], "rows": [5] * 4},
         {"manifest": pd.DataFrame({"shard": [1, 2, 3, 4], "megabytes": 0.5}), "rows": [5] * 4},
         {"bounds": np.array([[0, 5], [5, 10], [10, 15], [15, 18]]), "sizes": [5, 5, 5, 3]},
         {"shards": [(7, np.arange(5))] * 4},

@@ -4,21 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sized
 from dataclasses import fields, is_dataclass
-from os import PathLike
 from typing import Any
 
 import numpy as np
 
 
 def holds_records(container: Sized) -> bool:
-    """Return whether a container holds `len` vectors of features with a label each, and no other array, list or text.
+    """Return whether a container holds `len` vectors of features with a label each, and nothing else.
 
-    Anything else is no evidence: an array may select the records, a text name their files, and images be batches.
+    Anything else is no evidence: it may select the records or name their files. Images look like batches.
     """
-    attributes = list(_sized_attributes(container))
-    if any(isinstance(value, str | PathLike) for value in vars(container).values()):
-        return False
-    if any(len(attribute) != len(container) for attribute in attributes):
+    attributes = list(_contents(container))
+    if not all(isinstance(attribute, Sized) and len(attribute) == len(container) for attribute in attributes):
         return False
     if len(attributes) == 1 and isinstance(attributes[0], list):
         return _are_pairs([_parts(entry) for entry in attributes[0]])
@@ -27,11 +24,11 @@ def holds_records(container: Sized) -> bool:
     )
 
 
-def _sized_attributes(container: object) -> Iterator[Any]:
-    """Yield the attributes that have a length. A tuple or dict stands for its parts."""
+def _contents(container: Sized) -> Iterator[Any]:
+    """Yield the attributes, except for None and a stored `len`. A tuple or dict stands for its parts."""
     for value in vars(container).values():
         for part in _parts(value) if isinstance(value, tuple | dict) else (value,):
-            if isinstance(part, Sized) and getattr(part, "shape", None) != ():
+            if not (part is None or (isinstance(part, int) and part == len(container))):
                 yield part
 
 

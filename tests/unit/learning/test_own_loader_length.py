@@ -14,7 +14,7 @@ X, Y = np.zeros((5, 2)), np.zeros(5)
 
 class Loader:
     def __init__(self, length, **attributes):
-        self.length, self.seed = length, np.array(0)
+        self.length, self.transform = length, None
         vars(self).update(attributes)
 
     def __len__(self):
@@ -92,6 +92,10 @@ def test_a_list_of_batches_is_not_counted(batch):
         {"items": [(X, 5)] * 3 + [(X[:3], 5)]},
         {"ranges": [(0, 5)] * 4},
         {"folder": "data", "means": X[:4], "rows": [5] * 4},
+        {"options": {"folder": Path("data")}, "means": X[:4], "rows": [5] * 4},
+        {"config": Pair("data", 1), "means": X[:4], "rows": [5] * 4},
+        {"site": 1, "means": X[:4], "rows": [5] * 4},
+        {"x": X[:4], "y": Y[:4], "last": 2},
         {"folder": Path("data"), "means": X[:4], "rows": [5] * 4},
         {"manifest": pd.DataFrame({"shard": [1, 2, 3, 4], "megabytes": 0.5}), "rows": [5] * 4},
         {"bounds": np.array([[0, 5], [5, 10], [10, 15], [15, 18]]), "sizes": [5, 5, 5, 3]},

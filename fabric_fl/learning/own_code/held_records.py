@@ -12,7 +12,8 @@ import numpy as np
 def holds_records(container: Sized) -> bool:
     """Return whether a container holds `len` vectors of features with a label each, and nothing else.
 
-    Anything else is no evidence: it may select the records or name their files. Images look like batches.
+    Any further attribute could select some of the records, or name files that hold them. Features with more dimensions,
+    such as images, are not accepted, because they cannot be told from batches.
     """
     attributes = list(_contents(container))
     if not all(isinstance(attribute, Sized) and len(attribute) == len(container) for attribute in attributes):
@@ -46,7 +47,10 @@ def _are_features(array: Any, dimensions: int) -> bool:
 
 
 def _are_labels(values: Any, width: int) -> bool:
-    """Return whether there is one number for each row, and these are not a mask, an order, or the rows' length."""
+    """Return whether there is one number for each row, and these numbers can be labels.
+
+    Booleans could select rows, a permutation could be the order of batches, and a constant `width` their size.
+    """
     shape = values.shape[1:] if hasattr(values, "shape") else np.shape(values[0])
     if shape not in ((), (1,)):
         return False

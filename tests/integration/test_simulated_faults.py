@@ -474,6 +474,12 @@ def test_punctual_members_wait_for_those_that_stall_after_joining_the_survival_c
     assert "FL-WARN-STUCK" not in codes(history, "Org1")
 
 
+def test_a_payment_does_not_wait_for_the_scores_of_a_suspended_validator():
+    history = run(("Org3/1/attested/1", "suspended", inf), rounds=1)
+
+    assert seconds(history) < 25
+
+
 def delete_all_keys(_ledger, private):
     for file in private.glob("*/masking.json"):
         file.unlink()

@@ -28,11 +28,12 @@ class FormatChoice:
     question that affects its column. The reader calls `drop_worse` after each block of rows, and `settle` at the end.
 
     In a text file, a column keeps its own decimal mark if some of its cells need that mark, and none is ambiguous.
+    But if that would leave another column's mark in doubt, all columns get the file's.
     """
 
     def __init__(self, parsers: Sequence[ColumnParser], options: ReadingOptions, *, is_text: bool) -> None:
         self._parsers = parsers
-        self._is_text = is_text
+        self._allows_own_marks = is_text
         self._decimal = options.decimal
         self.possible = dict(READINGS)
         for answer, question in ((options.decimal, DECIMAL), (options.dates, DATES)):
@@ -42,7 +43,9 @@ class FormatChoice:
     def readings(self, parser: ColumnParser) -> tuple[str, ...]:
         """Return the formats to try for a column: the file's, and a decimal mark that may still be the column's own."""
         possible = self.possible[parser.open]
-        return (*possible, *sorted(parser.sufficient_marks.difference(possible))) if self._is_text else possible
+        if not self._allows_own_marks:
+            return possible
+        return (*possible, *sorted(parser.sufficient_marks.difference(possible)))
 
     def chosen(self, parser: ColumnParser) -> str:
         """Return a column's format, after `settle`."""
@@ -50,7 +53,7 @@ class FormatChoice:
 
     def _own_mark(self, parser: ColumnParser) -> str | None:
         """Return the decimal mark that a column's cells require, if both marks are still tried for it."""
-        if parser.open != DECIMAL or not self._is_text or len(self.readings(parser)) < 2:
+        if parser.open != DECIMAL or not self._allows_own_marks or len(self.readings(parser)) < 2:
             return None
         best, other = sorted(MARKS, key=lambda mark: parser.candidates[mark].misfits)
         is_better = parser.candidates[best].misfits < parser.candidates[other].misfits
@@ -60,8 +63,9 @@ class FormatChoice:
         """Choose the file's formats, which are then first in each list of `possible`; raise if that is ambiguous."""
         self.drop_worse(1)
         self._settle_year_first(findings)
+        if self._own_marks_leave_doubt():
+            self._allows_own_marks = False
         self._reject_ambiguous_format()
-        self._reject_ambiguous_column()
 
     def drop_worse(self, lead: int = _MAX_EXTRA_MISFITS) -> None:
         """Stop trying each decimal mark or date order that fits the file clearly worse than the best one.
@@ -115,13 +119,12 @@ class FormatChoice:
                     continue  # Both formats leave invalid cells, which are reported instead.
                 raise _ambiguity_error(parser.column.name, question)
 
-    def _reject_ambiguous_column(self) -> None:
-        """If columns have different decimal marks, raise an error for a cell such as 1,234 that nothing explains."""
+    def _own_marks_leave_doubt(self) -> bool:
+        """Return whether columns have different decimal marks, and nothing explains a cell such as 1,234."""
         mark = self.possible[DECIMAL][0]
-        if any(self._own_mark(parser) not in (None, mark) for parser in self._parsers):
-            for parser in self._parsers:
-                if parser.has_ambiguous_cell and self._is_decimal_mark_unproven(parser, mark):
-                    raise _ambiguity_error(parser.column.name, DECIMAL)
+        return any(self._own_mark(parser) not in (None, mark) for parser in self._parsers) and any(
+            parser.has_ambiguous_cell and self._is_decimal_mark_unproven(parser, mark) for parser in self._parsers
+        )
 
     def _is_decimal_mark_unproven(self, parser: ColumnParser, mark: str) -> bool:
         """Return whether neither the owner nor another cell of the column says what its decimal mark is."""

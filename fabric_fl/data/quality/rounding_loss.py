@@ -41,6 +41,8 @@ class RoundingLoss:
             return None
         values = parts.whole()
         values = values[values != missing_in(values)]
+        if not len(values):
+            return None
         before = np.concatenate(self.kept)
         quartiles = np.quantile(before, (0.25, 0.5, 0.75))
         if self.count < _MIN_CHANGED_SHARE * len(values) or min(np.diff(quartiles)) >= _MIN_QUARTILE_STEPS:

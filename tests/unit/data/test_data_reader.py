@@ -18,6 +18,7 @@ from workbooks import write_ods, write_workbook, write_xlsx
 
 from fabric_fl.data import DataSpec, ReadingOptions, TableError, examine, read_schema, read_table
 from fabric_fl.data.formats import delimited, sniff
+from fabric_fl.data.reader import read_new_records
 
 SCHEMA = """
 columns:
@@ -653,13 +654,28 @@ def test_each_column_of_a_text_may_have_its_own_decimal_mark(amounts, before, op
 
 @pytest.mark.parametrize("cell", ["1,234", "1.234"])
 @pytest.mark.parametrize("before", [[], ["1.5;2;3"] * 3000, ["1;2,5;3"] * 3000])
-def test_among_different_decimal_marks_an_ambiguous_column_is_asked_about(amounts, before, cell):
+def test_among_different_decimal_marks_an_ambiguous_column_needs_the_owners_answer(amounts, before, cell):
     lines = [*before, f"1.5;2,25;{cell}"]
 
-    with pytest.raises(TableError, match=r"FL-DATA-AMBIGUOUS.*c: is the decimal mark"):
+    with pytest.raises(TableError, match=r"[ab]: has a (comma|point) before its decimals|c: is the decimal mark"):
         amounts(*lines)
     assert amounts(*lines, decimal=cell[1]) == [1.5, 2.25, 1.234]
     assert amounts(*lines, decimal="." if cell[1] == "," else ",") == [1.5, 2.25, 1234]
+
+
+def test_a_mistyped_mark_beside_thousands_costs_only_its_own_prediction(tmp_path):
+    (tmp_path / "amounts.yaml").write_text(AMOUNTS.replace("decimals: 3, if_missing", "decimals: 0, if_missing"))
+    (tmp_path / "new.csv").write_text("a;b;c\n73.5;45;1,549\n73.5;45,5;2,549\n73.5;45;3,549\n")
+
+    table, is_unfit = read_new_records(tmp_path / "new.csv", read_schema(tmp_path / "amounts.yaml"))
+
+    assert list(is_unfit) == [False, True, False]
+    assert [float(record["c"]) for record in table.records()] == [1549, 2549, 3549]
+
+
+def test_a_column_of_only_implausible_decimals_is_named(amounts):
+    with pytest.raises(TableError, match="c: "):
+        amounts("1.5;2;7529.5555", "1.5;2;")
 
 
 @pytest.mark.parametrize("cell", ["1,234", "1.234", "2.5"])

@@ -7,7 +7,7 @@ import numpy as np
 import pandas as pd
 import pytest
 
-from fabric_fl.learning.own_code.examples import has_false_length
+from fabric_fl.learning.own_code.examples import has_false_length, unknown_length
 
 X, Y = np.zeros((5, 2)), np.zeros(5)
 
@@ -130,3 +130,10 @@ def test_a_loader_that_has_only_a_method_for_its_batches_is_not_counted():
             return 2
 
     assert has_false_length(Batches())
+
+
+@pytest.mark.parametrize("lookup", [dict.get, dict.__getitem__])
+def test_a_record_with_any_attribute_is_no_data_set(lookup):
+    record = type("Record", (dict,), {"__getattr__": lookup})(x=X[0], y=1)
+
+    assert unknown_length([record] * 4) == ""

@@ -85,7 +85,7 @@ class Table:
             position, unit = records.places[column["name"]]
             cells = records.column(position)
             read.append(
-                _parse_number_column(column, cells, unit, _own_mark(cells) or mark)
+                _parse_number_column(column, cells, unit, "," if _has_decimal_commas(cells) else mark)
                 if column["kind"] == "number"
                 else _parse_category_column(column, cells)
             )
@@ -356,11 +356,10 @@ def _decimal_mark(found: _ParsedTable, columns: list[dict[str, Any]], decimal: s
     return "," if marks == {","} else "."
 
 
-def _own_mark(cells: list[str]) -> str | None:
-    """Return the decimal mark of all of a column's numbers; None if they differ, or one is ambiguous, as "1,234" is."""
+def _has_decimal_commas(cells: list[str]) -> bool:
+    """Return whether a column's only decimal mark is the comma, and no number is ambiguous, as "1,234" is."""
     marked = [cell for cell in map(str.strip, set(cells)) if _MARKED.fullmatch(cell) and cell.strip(".,")]
-    marks = {re.sub("[^.,]", "", cell) for cell in marked}
-    return marks.pop() if marks in ({"."}, {","}) and not any(map(_GROUPED.fullmatch, marked)) else None
+    return {re.sub("[^.,]", "", cell) for cell in marked} == {","} and not any(map(_GROUPED.fullmatch, marked))
 
 
 def _parse_number_column(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:
@@ -369,7 +368,9 @@ def _parse_number_column(column: dict[str, Any], cells: list[str], unit: Any, ma
     steps = np.empty(len(cells))
     for index, cell in enumerate(cells):
         if cell not in known:
-            known[cell] = _parse_number_cell(column, folded(cell).replace(mark, "."), unit)
+            word = folded(cell)
+            is_missing = word in column["missing"]  # A code such as "-99,9" must keep its comma.
+            known[cell] = np.nan if is_missing else _parse_number_cell(column, word.replace(mark, "."), unit)
         steps[index] = known[cell]
     return steps
 

@@ -85,7 +85,7 @@ class Table:
             position, unit = records.places[column["name"]]
             cells = records.column(position)
             read.append(
-                _parse_number_column(column, cells, unit, "," if _has_decimal_commas(cells) else mark)
+                _parse_number_column(column, cells, unit, mark)
                 if column["kind"] == "number"
                 else _parse_category_column(column, cells)
             )
@@ -363,14 +363,18 @@ def _has_decimal_commas(cells: list[str]) -> bool:
 
 
 def _parse_number_column(column: dict[str, Any], cells: list[str], unit: Any, mark: str) -> Float64:
-    """Parse cells as numbers, scaled by 10^decimals and rounded; NaN if missing, infinity if not a number."""
+    """Parse cells as numbers, scaled by 10^decimals and rounded; NaN if missing, infinity if not a number.
+
+    `mark` is the file's decimal mark. The column's own is tried only for a cell that is no number with the file's.
+    """
+    has_own_mark = mark == "." and _has_decimal_commas(cells)
     known: dict[str, float] = {}
     steps = np.empty(len(cells))
     for index, cell in enumerate(cells):
         if cell not in known:
-            word = folded(cell)
-            is_missing = word in column["missing"]  # A code such as "-99,9" must keep its comma.
-            known[cell] = np.nan if is_missing else _parse_number_cell(column, word.replace(mark, "."), unit)
+            known[cell] = _parse_number_cell(column, folded(cell).replace(mark, "."), unit)
+            if has_own_mark and known[cell] == _MISFIT:
+                known[cell] = _parse_number_cell(column, folded(cell).replace(",", "."), unit)
         steps[index] = known[cell]
     return steps
 

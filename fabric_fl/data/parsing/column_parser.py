@@ -324,9 +324,10 @@ class ColumnParser:
 
 
 def _may_depend_on_mark(numbers: NumberCells, cells: Sequence[object]) -> bool:
-    """Return False if the only points and commas are in words for a missing value, such as "n.a."."""
+    """Return False if the only points and commas are in words for a missing value that have no digit, as in "n.a."."""
     different = cells.different() if isinstance(cells, TypedCells) else cells
     return any(
-        not isinstance(cell, str) or ((POINT in cell or COMMA in cell) and not numbers.is_missing(cell))
+        not isinstance(cell, str)
+        or ((POINT in cell or COMMA in cell) and (any(map(str.isdigit, cell)) or not numbers.is_missing(cell)))
         for cell in different
     )

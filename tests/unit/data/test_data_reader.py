@@ -656,8 +656,10 @@ def test_each_column_of_a_text_may_have_its_own_decimal_mark(amounts, before, op
 @pytest.mark.parametrize("before", [[], ["1.5;2;3"] * 3000, ["1;2,5;3"] * 3000])
 def test_among_different_decimal_marks_an_ambiguous_column_needs_the_owners_answer(amounts, before, cell):
     lines = [*before, f"1.5;2,25;{cell}"]
+    has_the_files_mark = bool(before) and cell[1] in before[0]
+    cause = "c: is the decimal mark" if has_the_files_mark else "[ab]: has a (comma|point) before its decimals"
 
-    with pytest.raises(TableError, match=r"[ab]: has a (comma|point) before its decimals|c: is the decimal mark"):
+    with pytest.raises(TableError, match=cause):
         amounts(*lines)
     assert amounts(*lines, decimal=cell[1]) == [1.5, 2.25, 1.234]
     assert amounts(*lines, decimal="." if cell[1] == "," else ",") == [1.5, 2.25, 1234]
@@ -675,7 +677,7 @@ def test_a_mistyped_mark_beside_thousands_costs_only_its_own_prediction(tmp_path
 
 def test_a_column_of_only_implausible_decimals_is_named(amounts):
     with pytest.raises(TableError, match="c: "):
-        amounts("1.5;2;7529.5555", "1.5;2;")
+        amounts("1.5;2;7,529.5555", "1.5;2;")
 
 
 @pytest.mark.parametrize("cell", ["1,234", "1.234", "2.5"])

@@ -204,6 +204,21 @@ def lengthened(factor: int, rounds: Collection[int]) -> Callable[[dict, Any], di
     return fit
 
 
+def fit_line_and_report(model: dict, job: Any) -> dict:
+    job.log(steps=job.round + len(job.data[1]) // 8)
+    return fit_line(model, job)
+
+
+@fl.rule(reports=["steps"])
+def by_steps(r: Any) -> np.ndarray:
+    """Weight each update by all steps that its trainer has reported so far, and halve the longest one."""
+    for trainer, count in zip(r.trainers, r.reports["steps"], strict=True):
+        r.memory[trainer] = r.memory.get(trainer, 0) + count
+    weights = np.array([r.memory[trainer] for trainer in r.trainers])
+    weights[r.products.diagonal().argmax()] /= 2
+    return weights / weights.sum()
+
+
 class Program(NamedTuple):
     """A task's model, its other fields, and the organisations' code. Without `fit`, they have a `Client`.
 
@@ -227,8 +242,10 @@ GUARDED = {
     "guard-equal-weights": Program(tilted_line, PAID, fit_line, evaluate_line, lengthened(20, (1, 3)), (1, 1, 1)),
     "guard-fixed-steps": Program(tilted_line, FIXED_STEPS, fit_line, evaluate_line, lengthened(4, (3,)), (24, 8, 480)),
 }
+RULED = {"own-rule": Program(tilted_line, {**PAID, "aggregation": by_steps}, fit_line_and_report, evaluate_line)}
 PROGRAMS = {
     **GUARDED,
+    **RULED,
     "plain": Program(line, PAID, fit_line, evaluate_line),
     "masked": Program(line, {**PAID, "masking": {"groups": 1}}, fit_line, evaluate_line),
     "client": Program(client_parameters, PAID),
@@ -262,7 +279,8 @@ def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
             scoring = {"holdout": records(site, 12, 100), "evaluate": program.evaluate} if program.evaluate else {}
             fit = (NAMES[site] == "East" and program.east_fit) or program.fit
             data, examples = records(site, SIZES[site]), program.examples[site]
-            return me.train(task, data, model=program.build, fit=fit, examples=examples, **scoring)
+            rule = program.fields.get("aggregation")
+            return me.train(task, data, model=program.build, fit=fit, examples=examples, rule=rule, **scoring)
         return None
 
     with patient_validators(), ThreadPoolExecutor(len(NAMES)) as pool:
@@ -277,7 +295,7 @@ def register(home: Path) -> None:
             if number == 1:
                 me.ledger.init_consortium()
             me.register(name)
-            me.ledger.issue("budget", "Org1MSP", 10_000)
+            me.ledger.issue("budget", "Org1MSP", 20_000)
 
 
 def leave(folder: Path) -> None:

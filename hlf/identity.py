@@ -21,7 +21,7 @@ from google.protobuf.message import DecodeError
 
 from hlf import hsm, signing
 from hlf.osutil.pip_hint import shell_command
-from hlf.osutil.textfile import as_pem, read_pem, read_text
+from hlf.osutil.textfile import as_pem, read_pem
 
 ATTRIBUTES_OID = x509.ObjectIdentifier("1.2.3.4.5.6.7.8.1")
 """The extension in which Fabric CA puts attributes: raw JSON, not wrapped in DER."""
@@ -243,7 +243,7 @@ class SigningIdentity:
         """
         file = _wallet_file(Path(path), label)
         try:
-            entry = json.loads(read_text(file))
+            entry = json.loads(file.read_bytes())
             if "enrollment" in entry:  # SDK 1.x stores the key in a separate file
                 enrollment = entry["enrollment"]
                 key = file.with_name(f"{enrollment['signingIdentity']}-priv")

@@ -45,8 +45,8 @@ class Section:
             ProfileError: The file is missing, unreadable or not an object.
         """
         try:
-            text = read_text(file)
-            values = yaml.safe_load(text) if file.suffix in (".yaml", ".yml") else json.loads(text)
+            content = file.read_bytes()
+            values = yaml.safe_load(content) if file.suffix in (".yaml", ".yml") else json.loads(content)
         except yaml.MarkedYAMLError as error:
             # The YAML error's own text quotes the line, which may hold a secret.
             line = f", line {error.problem_mark.line + 1}" if error.problem_mark else ""

@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import os
-import secrets
-import shutil
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
-from hlf.osutil.atomic_write import sync
+from hlf.osutil.atomic_write import replacing
 
 
 def _unwritable_error(path: Path, why: str) -> FabricFLError:
@@ -32,19 +30,12 @@ def new_file(path: Path) -> Iterator[Path]:
         FabricFLError: The file cannot be written (FL-OUTPUT-FILE). Nothing was changed.
     """
     target = Path(os.path.realpath(path))  # Write to a symbolic link's target, and keep the link.
-    temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")  # Keras reads the format from the extension.
     try:
         _reject_non_regular_file(target)
-        temporary.touch(exist_ok=False)
-        yield temporary
-        sync(temporary)
-        temporary.replace(target)
-        sync(target.parent)  # Otherwise a power failure could undo the rename.
+        with replacing(target, mode=0o666, durable=True) as temporary:
+            yield temporary
     except OSError as error:
         raise _unwritable_error(path, error.strerror or str(error)) from error
-    finally:
-        with suppress(OSError):  # The file was renamed, or the error is already being reported.
-            temporary.unlink()
 
 
 @contextmanager
@@ -65,18 +56,11 @@ def new_folder(
     if target.exists() and not (target.is_dir() and not any(target.iterdir())):
         message = f"{path} already exists and is not an empty folder"
         raise FabricFLError(message, code="FL-EXPORT-EXISTS", remedy="Name a new folder, or delete this one.")
-    temporary = target.with_name(f".{secrets.token_hex(8)}-{target.name}")
     try:
-        temporary.mkdir(mode)
-        yield temporary
-        for written in (*temporary.rglob("*"), temporary):
-            sync(written)
-        temporary.replace(target)
-        sync(target.parent)
+        with replacing(target, mode=mode, durable=True, is_folder=True) as temporary:
+            yield temporary
     except OSError as error:
         raise error_of(path, error.strerror or str(error)) from error
-    finally:
-        shutil.rmtree(temporary, ignore_errors=True)
 
 
 def _reject_non_regular_file(target: Path) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import hashlib
 import os
 import stat
-import tempfile
 from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
@@ -19,7 +18,7 @@ from fabric_fl.aggregation.codec import Blob, ModelBlob, StateBlob, chunks, deco
 from fabric_fl.aggregation.errors import SIZE, BlobError
 from fabric_fl.aggregation.tensors import Layout
 from hlf.osutil import portability
-from hlf.osutil.atomic_write import sync
+from hlf.osutil.atomic_write import PRIVATE, replacing
 
 _HASH_CHUNK = 1 << 20  # bytes that are hashed while they are in the processor's cache
 _SYNC_INTERVAL = 1 << 24  # bytes between background syncs, so that the disk writes while the rest is hashed
@@ -116,24 +115,20 @@ def read_state(path: Path, digest: str, size: int) -> StateBlob:
 def write(blob: Blob, path: Path) -> BlobFile:
     """Write a blob atomically and durably, readable only by its owner."""
     hasher, size = hashlib.sha256(), 0
-    descriptor, temporary = tempfile.mkstemp(dir=path.parent, prefix=f".{path.name}-")
-    try:
-        with FileIO(descriptor, "wb") as file, ThreadPoolExecutor(1) as disk:
-            syncs: list[Future[None]] = []
-            for piece in _cache_sized_chunks(blob):
-                write_all(file, piece)
-                hasher.update(piece)
-                size += len(piece)
-                if size >= _SYNC_INTERVAL * (len(syncs) + 1):
-                    syncs.append(disk.submit(os.fsync, descriptor))
-            for job in syncs:
-                job.result()
-            os.fsync(descriptor)
-        Path(temporary).replace(path)
-    except BaseException:
-        Path(temporary).unlink(missing_ok=True)
-        raise
-    sync(path.parent)
+    with (
+        replacing(path, mode=PRIVATE, durable=True) as temporary,
+        FileIO(temporary, "r+b") as file,
+        ThreadPoolExecutor(1) as disk,
+    ):
+        syncs: list[Future[None]] = []
+        for piece in _cache_sized_chunks(blob):
+            write_all(file, piece)
+            hasher.update(piece)
+            size += len(piece)
+            if size >= _SYNC_INTERVAL * (len(syncs) + 1):
+                syncs.append(disk.submit(os.fsync, file.fileno()))
+        for job in syncs:
+            job.result()
     return BlobFile(path, hasher.hexdigest(), size)
 
 

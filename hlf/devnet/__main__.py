@@ -17,6 +17,7 @@ from hlf.devnet.config import ChaincodeConfig, DevnetConfig, InvalidConfig, reso
 from hlf.devnet.node import Devnet, PortTaken
 from hlf.devnet.storage import Storage
 from hlf.ledger.kvledger import KVLedger, LedgerCorrupt, LedgerInUse
+from hlf.osutil.atomic_write import write_atomically
 
 
 def main(arguments: list[str] | None = None) -> int:
@@ -96,9 +97,7 @@ def _announce_ready(devnet: Devnet, ready_file: Path | None) -> None:
     if ready_file is None:
         print(line, flush=True)  # noqa: T201 -- what the command is asked for
     else:
-        temporary = ready_file.with_suffix(".part")
-        temporary.write_text(line + "\n")
-        temporary.replace(ready_file)
+        write_atomically(ready_file, line + "\n")
 
 
 def _build_argument_parser() -> argparse.ArgumentParser:

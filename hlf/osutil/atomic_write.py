@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import secrets
+import shutil
+import stat
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -17,22 +19,35 @@ READABLE = 0o644
 """The mode of a file that every user can read."""
 
 
-def write_atomically(path: Path, content: str | bytes, *, mode: int = READABLE, durable: bool = False) -> None:
-    """Write a file atomically, by writing a temporary file beside `path` and renaming it.
+@contextmanager
+def replacing(path: Path, *, mode: int = READABLE, durable: bool = False, is_folder: bool = False) -> Iterator[Path]:
+    """Yield a new, empty file or folder beside `path`, and rename it to `path` if the block ends without an error.
 
     Args:
-        path: The file's path. Its folder must exist.
-        content: Text, which is written as UTF-8, or bytes.
-        mode: The file's permissions, set when it is created. The process's umask applies.
-        durable: Whether to sync the file and its folder, so that the write survives a power cut.
+        path: The path to write. Its folder must exist. If it is a folder itself, it must be empty.
+        mode: The permissions, set before anything is written. The process's umask applies.
+        durable: Whether to sync what was written and the folder of `path`, so that the write survives a power cut.
+        is_folder: Whether to write a folder.
 
     Raises:
-        OSError: The file cannot be written or synced. It then has either its previous content or the whole new one.
+        OSError: The path cannot be written or synced. It then has either its previous content or the whole new one.
     """
-    with _temporary_beside(path, content, mode, durable=durable) as temporary:
+    with _temporary_beside(path, mode | stat.S_IWUSR, is_folder=is_folder) as temporary:
+        yield temporary
+        if not mode & stat.S_IWUSR:
+            temporary.chmod(temporary.stat().st_mode & ~stat.S_IWUSR)
+        if durable:
+            for written in (*(temporary.rglob("*") if is_folder else ()), temporary):
+                sync(written)
         temporary.replace(path)
     if durable:
         sync(path.parent)
+
+
+def write_atomically(path: Path, content: str | bytes, *, mode: int = READABLE, durable: bool = False) -> None:
+    """Write text as UTF-8, or bytes, to a file by `replacing` it."""
+    with replacing(path, mode=mode, durable=durable) as temporary:
+        temporary.write_bytes(content.encode() if isinstance(content, str) else content)
 
 
 def read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
@@ -50,7 +65,9 @@ def read_or_create_secret(path: Path, make: Callable[[], bytes]) -> bytes:
         FabricError: The file is empty.
     """
     if not path.exists():
-        with _temporary_beside(path, make(), PRIVATE, durable=True) as temporary:
+        with _temporary_beside(path, PRIVATE) as temporary:
+            temporary.write_bytes(make())
+            sync(temporary)
             try:
                 os.link(temporary, path)  # Unlike renaming, this never replaces a file.
             except OSError:
@@ -73,19 +90,21 @@ def damaged_secret_error(path: Path) -> FabricError:
 
 
 @contextmanager
-def _temporary_beside(path: Path, content: str | bytes, mode: int, *, durable: bool) -> Iterator[Path]:
-    """Write a temporary file in the folder of `path`, yield its path, and delete it unless it has been renamed."""
-    temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")
+def _temporary_beside(path: Path, mode: int, *, is_folder: bool = False) -> Iterator[Path]:
+    """Yield a new, empty file or folder in the folder of `path`, and delete it unless it has been renamed."""
+    temporary = path.with_name(f".{secrets.token_hex(8)}-{path.name}")  # Keras reads the format from the extension.
     try:
-        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
-        with os.fdopen(descriptor, "wb") as file:
-            file.write(content.encode() if isinstance(content, str) else content)
-            if durable:
-                file.flush()
-                os.fsync(file.fileno())
+        if is_folder:
+            temporary.mkdir(mode)
+        else:
+            temporary.touch(mode, exist_ok=False)
         yield temporary
     finally:
-        temporary.unlink(missing_ok=True)
+        if is_folder:
+            shutil.rmtree(temporary, ignore_errors=True)
+        else:
+            with suppress(OSError):  # The file was renamed, or an error is already being reported.
+                temporary.unlink()
 
 
 def sync(path: Path) -> None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 import re
 import shutil
+import stat
 import zipfile
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -21,6 +22,7 @@ import numpy as np
 
 from fabric_fl.aggregation.header import HEADER_LIMIT
 from fabric_fl.aggregation.tensors import Array
+from hlf.osutil.atomic_write import replacing
 
 SAFETENSORS, NPZ = ".safetensors", ".npz"
 
@@ -64,14 +66,13 @@ def write_arrays(path: Path, arrays: Mapping[str, Array]) -> None:
 
 def add_metadata(path: Path, metadata: Mapping[str, str]) -> None:
     """Add texts to the metadata of a safetensors file, whose arrays stay as they are."""
-    copy = path.with_name(f".{path.name}.part")
-    try:
-        with path.open("rb") as source, copy.open("wb") as target:
-            target.write(_encode_header(_header_with(source, metadata)))
-            shutil.copyfileobj(source, target, 1 << 20)
-        copy.replace(path)
-    finally:
-        copy.unlink(missing_ok=True)
+    with (
+        replacing(path, mode=stat.S_IMODE(path.stat().st_mode)) as copy,
+        path.open("rb") as source,
+        copy.open("wb") as target,
+    ):
+        target.write(_encode_header(_header_with(source, metadata)))
+        shutil.copyfileobj(source, target, 1 << 20)
 
 
 def is_within_limits(path: Path, metadata: Mapping[str, str]) -> bool:

@@ -7,7 +7,6 @@ written atomically.
 from __future__ import annotations
 
 import secrets
-import shutil
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -25,7 +24,7 @@ from hlf.ca import CAClient, CAError
 from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 from hlf.mspdir import make_private, write_msp_dir, write_private
-from hlf.osutil.atomic_write import read_or_create_secret, sync, sync_tree, write_atomically
+from hlf.osutil.atomic_write import read_or_create_secret, replacing, sync_tree, write_atomically
 
 ALL_ROLES = "trainer,validator,coordinator,auditor,admin"
 _ALREADY_REGISTERED = 74
@@ -196,10 +195,6 @@ def write_dir_atomically(path: Path, write: Callable[[Path], object]) -> None:
     """Fill a temporary directory with `write`, then rename it to `path`. Does nothing if `path` exists."""
     if path.exists():
         return
-    temporary = path.with_name(f"{path.name}.tmp")
-    shutil.rmtree(temporary, ignore_errors=True)
-    make_private(temporary.parent)
-    write(temporary)
-    sync_tree(temporary)
-    temporary.rename(path)
-    sync(path.parent)
+    make_private(path.parent)
+    with replacing(path, mode=0o700, durable=True, is_folder=True) as temporary:
+        write(temporary)

@@ -13,6 +13,7 @@ from fabric_fl.network.fabric.listed_policies import mark_of, new_list
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Authority, Topology
 from hlf.mspdir import make_private
+from hlf.osutil.atomic_write import replacing
 
 PROFILE = "Channel"
 IDLE_TIMEOUT_MS = 10
@@ -23,9 +24,9 @@ def write_genesis(tools: Tools, consortium: Consortium, topology: Topology, layo
     """Create the genesis block unless it exists. A second one would define a different channel."""
     if layout.genesis.exists():
         return
-    temporary = layout.genesis.with_suffix(".tmp")
-    make_genesis(tools, consortium, topology, layout, temporary)
-    temporary.replace(layout.genesis)
+    make_private(layout.genesis.parent)
+    with replacing(layout.genesis, mode=0o640) as temporary:
+        make_genesis(tools, consortium, topology, layout, temporary)
 
 
 def make_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: Layout, path: Path) -> None:

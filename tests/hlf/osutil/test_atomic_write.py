@@ -6,7 +6,7 @@ import stat
 
 import pytest
 
-from hlf.osutil.atomic_write import PRIVATE, read_or_create_secret, write_atomically
+from hlf.osutil.atomic_write import PRIVATE, read_or_create_secret, replacing, write_atomically
 
 
 @pytest.mark.parametrize("durable", [False, True])
@@ -31,6 +31,28 @@ def test_a_failure_leaves_the_old_file_and_nothing_else(tmp_path, monkeypatch):
 
     assert path.read_bytes() == b"old"
     assert [path.name for path in tmp_path.iterdir()] == ["record.json"]
+
+
+def test_a_folder_appears_whole_or_not_at_all(tmp_path):
+    def write(name, content):
+        with replacing(tmp_path / name, mode=0o700, durable=True, is_folder=True) as folder:
+            assert not (tmp_path / name).exists()
+            (folder / "key").write_bytes(content)
+
+    write("whole", b"secret")
+    with pytest.raises(TypeError):
+        write("failed", None)
+
+    assert [path.name for path in tmp_path.iterdir()] == ["whole"]
+    assert stat.S_IMODE((tmp_path / "whole").stat().st_mode) == 0o700
+    assert (tmp_path / "whole/key").read_bytes() == b"secret"
+
+
+def test_a_read_only_file_can_be_written_by_its_owner(tmp_path):
+    with replacing(tmp_path / "settings", mode=0o400) as temporary:
+        assert stat.S_IMODE(temporary.stat().st_mode) == PRIVATE
+
+    assert stat.S_IMODE((tmp_path / "settings").stat().st_mode) == 0o400
 
 
 @pytest.mark.parametrize("has_links", [True, False])

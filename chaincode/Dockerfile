@@ -6,7 +6,7 @@ WORKDIR /src
 RUN python -m venv --without-pip /opt/chaincode
 COPY chaincode/requirements.txt chaincode/
 RUN pip --python /opt/chaincode/bin/python install --no-cache-dir --require-hashes -r chaincode/requirements.txt
-COPY hlf/__init__.py hlf/_moved.py hlf/import_aliases.py hlf/
+COPY hlf/__init__.py hlf/
 COPY hlf/chaincode hlf/chaincode
 COPY chaincode chaincode
 RUN pip --python /opt/chaincode/bin/python install --no-cache-dir --no-deps ./chaincode

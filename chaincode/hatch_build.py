@@ -15,5 +15,4 @@ class BundleHlfHook(BuildHookInterface):  # type: ignore[type-arg]  # hatchling'
         """Add the files, except to an editable install, where a partial copy would shadow the whole of `hlf`."""
         if version != "editable":
             hlf = Path(self.root).parent / "hlf"
-            parts = ("__init__.py", "_moved.py", "import_aliases.py", "chaincode")
-            build_data["force_include"] |= {str(hlf / name): f"hlf/{name}" for name in parts}
+            build_data["force_include"] |= {str(hlf / name): f"hlf/{name}" for name in ("__init__.py", "chaincode")}

@@ -23,6 +23,7 @@ Every error carries a stable `code`, and a `remedy` that says what to do about i
     ├── CAError                          a certificate authority refused
     ├── CAMissing                        the extra `ca` is not installed
     ├── CAUnavailable                    it does not answer
+    ├── ContractTooOldError              the channel's contract must be upgraded
     ├── CopyMissing                      the copy of the ledger is not ready yet
     ├── CrossingError                    a linked analysis cannot continue
     ├── CheckpointError                  a reader's position cannot be read

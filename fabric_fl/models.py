@@ -175,5 +175,3 @@ class CommittedModels:
     def _fetch_from(self, digest: str, size: int, sources: Iterable[str]) -> BlobFile:
         path = self._reader.fetch(digest, size, sources)
         return BlobFile(path, digest, size, self._reader.verified(digest))
-
-    know = cache_record  # Released programs use this name.

@@ -9,7 +9,7 @@ import importlib.util
 import re
 from pathlib import Path
 
-RELEASE = "0.10.0"
+RELEASE = "0.11.0"
 """The release of fabric-fl in which the rules last changed. `network up` upgrades only to a later one."""
 VERSION = re.compile(r"(?P<release>[0-9]+(\.[0-9]+)*)\+(?P<digest>[0-9a-f]{32})")
 _PACKAGES = ("fl_chaincode", "hlf.chaincode")

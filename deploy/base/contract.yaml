@@ -22,7 +22,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: contract
-          image: fabric-fl:0.10.0
+          image: fabric-fl:0.11.0
           command: ["fl-chaincode"]
           env:
             - name: CHAINCODE_ID

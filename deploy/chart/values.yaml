@@ -1,5 +1,5 @@
 # The image that deploy/Dockerfile builds, in your own registry.
-image: fabric-fl:0.10.0
+image: fabric-fl:0.11.0
 imagePullPolicy: ""
 imagePullSecrets: [] # [{name: registry}]
 

@@ -22,8 +22,8 @@ from .text import block, escaped, page, table
 Pages = Iterator[tuple[str, str]]
 """The text of each page, after its path below reference/."""
 
-_UNLISTED = ("worth", "results", "keep_pace_with", "await_task")
-"""Members of `Participant` that released programs may use, but new ones do not need."""
+_UNLISTED = ("keep_pace_with", "await_task")
+"""Members of `Participant` that only our own commands and simulations call."""
 _FURTHER_NAMES = {
     "results": (
         "Scores and history",
@@ -33,21 +33,9 @@ _FURTHER_NAMES = {
         "fabric_fl.sdk.history.OrganisationMetrics",
         "fabric_fl.sdk.rounds.CommittedRound",
     ),
-    "trainer": (
-        "Trainers",
-        "fabric_fl.learning.trainer.Trainer",
-        "fabric_fl.learning.trainer.OptionalMethods",
-        "fabric_fl.learning.trainer.TrainingTask",
-        "fabric_fl.learning.TrainResult",
-        "fabric_fl.learning.ModelDescription",
-        "fabric_fl.learning.TorchTrainer",
-        "fabric_fl.learning.KerasTrainer",
-        "fabric_fl.learning.play",
-    ),
-    "analyses": ("Analyses", "fabric_fl.analyses.computation.Study", "fabric_fl.analyses.presentation.Analysis"),
     "ledger": ("me.ledger", "fabric_fl.ledger.client.FLLedger"),
 }
-"""What programs use beyond the guide's table, after the title of its page."""
+"""The types that public calls return, after the title of its page."""
 
 
 def pages(docs: Path) -> dict[str, str]:
@@ -64,7 +52,7 @@ def pages(docs: Path) -> dict[str, str]:
 
 def _python(guide: str) -> Pages:
     """Yield a page for each module in the guide's table of public names. mkdocstrings fills in each `:::` line."""
-    for module, names in re.findall(r"^\| `(fabric_fl[\w.]*)` \| (.*) \|$", guide, re.MULTILINE):
+    for module, names in re.findall(r"^\| `((?:fabric_fl|fl_\w+)[\w.]*)` \| (.*) \|$", guide, re.MULTILINE):
         calls = [
             f"::: {module}.{name}" + (_participant_options(guide) if name == "Participant" else "")
             for name in re.findall(r"`(\w+)`", names)

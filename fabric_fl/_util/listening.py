@@ -15,7 +15,7 @@ from fabric_fl.errors import FabricFLError
 from hlf.osutil.atomic_write import read_or_create_secret
 from hlf.osutil.portability import user_name
 
-logger = logging.getLogger("fabric_fl.listening")  # Programs configure it by its released name.
+logger = logging.getLogger(__name__)
 
 SERVER_FOLDER = "coordinator"
 """The folder with the servers' secrets, in the organisation's folder."""

@@ -1,4 +1,4 @@
-"""Text helpers for messages: lists of names, plurals, capitalisation, time spans, and small numbers as words."""
+"""Text helpers for messages: lists of names, plurals, capitalisation, sizes, time spans, and small numbers as words."""
 
 from __future__ import annotations
 
@@ -25,6 +25,14 @@ def capitalised(text: str) -> str:
 def in_words(number: int) -> str:
     """Return a number as text for a sentence: 0 as "no", 1 to 12 as words, and larger ones as digits."""
     return _WORDS[number] if number < len(_WORDS) else str(number)
+
+
+def format_bytes(count: float) -> str:
+    """Format a number of bytes in kB, MB, GB or TB, with three significant digits."""
+    for unit, scale in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)):
+        if count >= 0.9995 * scale:  # From 999.5 MB on, for example, three digits would print as 1e+03 MB.
+            return f"{count / scale:.3g} {unit}"
+    return f"{count / 1e3:.3g} kB"
 
 
 def duration(seconds: float) -> str:

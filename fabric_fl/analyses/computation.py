@@ -336,6 +336,3 @@ def too_few_records_error(message: str) -> StudyError:
     """Return the error for an analysis with too few records."""
     remedy = "Take fewer columns, or columns with larger groups; more organisations help, too."
     return StudyError(message, code="FL-DATA-TOO-FEW", remedy=remedy)
-
-
-too_few = too_few_records_error  # the name that plug-ins for earlier versions import

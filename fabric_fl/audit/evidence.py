@@ -14,9 +14,10 @@ from fabric_protos.common import common_pb2, ledger_pb2
 from fabric_protos.peer import transaction_pb2
 from fabric_protos.peer.lifecycle import lifecycle_pb2
 
-from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
+from fabric_fl.ledger.older_contracts import lacks_function
 from hlf import protoutil
 from hlf.gateway import EvaluateError, Network
+from hlf.gateway.errors import GatewayError
 from hlf.gateway.peer import query_peer
 from hlf.gateway.retry import RetryingContract
 from hlf.identity import Identity
@@ -67,9 +68,12 @@ def records(network: Network, chaincode: str, profile: ConnectionProfile, task: 
 
 def _validations(read: Query, task: str) -> Any:
     """Return the organisations' reports on a task's models; [] if the chaincode is too old to store such reports."""
-    with SkippedIfTooOld(Unknown.FUNCTION):
+    try:
         return read("validations:List", task)
-    return []
+    except GatewayError as error:
+        if not lacks_function(error):
+            raise
+        return []
 
 
 def tips(profile: ConnectionProfile, channel: str) -> dict[str, dict[str, Any]]:

@@ -156,7 +156,3 @@ def _aggregate_remaining_updates(inputs: RoundInputs, folder: Path) -> tuple[Agg
         if error.code != "FL-AGGREGATE-EMPTY":
             raise
         return None, error.message
-
-
-without = rebuild_without
-"""The earlier name, which released programs use."""

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
+from fl_chaincode.dispatching import dispatch
 from fl_chaincode.errors import FLError
 from fl_chaincode.state import Entries, Modification, Modifications
 from hlf.ledger.history import modifications

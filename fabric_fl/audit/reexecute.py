@@ -11,8 +11,8 @@ import logging
 from collections.abc import Mapping, Sequence
 
 from fabric_fl.audit.rebuilt_state import SnapshotState
-from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
+from fl_chaincode.dispatching import dispatch
 from fl_chaincode.errors import FLError
 from fl_chaincode.function_spec import Query, Write
 from fl_chaincode.levels import signed_level

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
 from hashlib import sha256
 
 from fabric_protos.common import common_pb2
 
 from fabric_fl.audit.reexecute import written_values
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
+from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fl_chaincode import canonical
 from fl_chaincode.record_types import KINDS
 from hlf.channel.txvalidator import VALID
@@ -53,6 +54,6 @@ def _records_of(ledger: FLLedger, task: str) -> Iterator[tuple[str, bytes]]:
     for kind in KINDS.values():
         if kind.KEY[:1] != ("task",):
             continue
-        with SkippedIfTooOld(Unknown.VALUE):  # An earlier contract does not know every kind of record.
+        with suppress(ContractTooOldError):  # An earlier contract does not know every kind of record.
             for key, record in ledger.records_as_json(kind, {"task": task}):
                 yield key, canonical.encode(record)

@@ -8,13 +8,11 @@ from fabric_fl.blobs.errors import (
     BlobUnavailableError,
     BlobUnreachableError,
     StoreDriverError,
-    StoreFullError,
     StoreUnknownError,
     StoreWaitError,
 )
-from fabric_fl.blobs.progress import Progress
 from fabric_fl.blobs.reader import BlobReader
-from fabric_fl.blobs.store import BlobStore, StoredBlob
+from fabric_fl.blobs.store import BlobStore
 from fabric_fl.blobs.upload_queue import Priority
 
 __all__ = [
@@ -27,10 +25,7 @@ __all__ = [
     "BlobUnavailableError",
     "BlobUnreachableError",
     "Priority",
-    "Progress",
     "StoreDriverError",
-    "StoreFullError",
     "StoreUnknownError",
     "StoreWaitError",
-    "StoredBlob",
 ]

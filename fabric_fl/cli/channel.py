@@ -48,7 +48,7 @@ def revoke(organisation: str, enrollment_id: str, file: Path, home: Path, out: O
     )
 
 
-@channel.command(hidden=True)
+@channel.command()
 @click.argument("organisation")
 @_with_proposal_options
 def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
@@ -56,7 +56,7 @@ def admit(organisation: str, file: Path, home: Path, out: Output) -> None:
     _write_proposal(_channel_change(home).admit(organisation), file, out, _MAJORITY)
 
 
-@channel.command(hidden=True)
+@channel.command()
 @click.argument("organisation")
 @_with_proposal_options
 def dismiss(organisation: str, file: Path, home: Path, out: Output) -> None:

@@ -132,4 +132,3 @@ def _subject_of(motion: Motion) -> str:
 
 for _command in consortium_members.COMMANDS:
     consortium.add_command(_command)
-consortium.add_alias("refuse", "decline")

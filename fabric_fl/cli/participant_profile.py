@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import click
 
@@ -222,24 +221,4 @@ def declarations(participant: str | None, profile: Path, out: Output) -> None:
     out.table(columns, rows, [declaration.to_json() for declaration in listed])
 
 
-@click.command(hidden=True)
-@with_profile
-@with_output
-def todo(profile: Path, out: Output) -> None:
-    """List your organisation's pending steps in all tasks, and its open votes."""
-    with open_session(profile) as session:
-        pending = session.ledger.todo()
-    rows = [
-        (action.task, action.round, action.function, action.kind, action.when, _format_key_value_pairs(action.about))
-        for action in pending
-    ]
-    records = [{**vars(action), "about": dict(action.about)} for action in pending]
-    out.table(("TASK", "ROUND", "FUNCTION", "VOTE", "WHEN", "ABOUT"), rows, records)
-
-
-def _format_key_value_pairs(about: Mapping[str, Any]) -> str:
-    texts = {name: ",".join(value) if isinstance(value, list) else value for name, value in about.items()}
-    return " ".join(f"{name}={text}" for name, text in texts.items())
-
-
-COMMANDS = (update, suspend, reinstate, withdraw, declare, revoke, declarations, privacy, todo)
+COMMANDS = (update, suspend, reinstate, withdraw, declare, revoke, declarations, privacy)

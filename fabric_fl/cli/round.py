@@ -23,9 +23,8 @@ from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.ledger.display_names import joined, organisations
 
 if TYPE_CHECKING:
-    from fabric_fl.coordinator import RoundProgress
     from fabric_fl.reporting.metric_rounding import Rounding
-    from fabric_fl.reporting.progress import ReleaseManager
+    from fabric_fl.reporting.progress import ReleaseManager, RoundProgress
 
 _COLUMNS = ("ROUND", "MODEL", "STATUS", "SELECTED", "SUBMITTED", "REVEALED", "QUORUM", "DIGEST", "METRICS")
 
@@ -41,8 +40,8 @@ def round_() -> None:
 @with_output
 def list_(task: str, profile: Path, out: Output) -> None:
     """List the rounds of TASK."""
-    from fabric_fl.coordinator import progress
     from fabric_fl.reporting.metric_rounding import Rounding
+    from fabric_fl.reporting.progress import progress
     from fabric_fl.reporting.target_scale import scale_fields
 
     with open_session(profile, is_tolerant=True) as session:

@@ -79,5 +79,3 @@ class Problem:
     def describe(self, values: bool) -> str:
         """Return the problem's message; if `values` is true, append the offending text from the file."""
         return f"{self.text}: {self.shown}" if values and self.shown else self.text
-
-    told = describe  # Released programs use this name.

@@ -320,11 +320,3 @@ def _parse_cuts(place: Field, column: Column) -> tuple[str, ...]:
 def _parse_cut_point_texts(place: Field) -> Iterator[str]:
     for number in place.sequence(1, _MAX_CUTS):
         yield number.decimal(r"-?[0-9]{1,15}(\.[0-9]{1,15})?", "a number")
-
-
-Crossing = LinkedLayout
-"""The earlier name, which released programs use."""
-
-
-Part = LinkedParty
-"""The earlier name, which released programs use."""

@@ -241,8 +241,6 @@ class ReadingOptions:
         words = given.get(column, ())
         return [without_zeros(folded(word)) for word in ([words] if isinstance(words, str) else words)]
 
-    said = word_codes  # Released programs use this name.
-
 
 def reading_of(fields: Mapping[str, Any]) -> ReadingOptions:
     """Build `ReadingOptions`, which say how to read a table's file, from their JSON form."""

@@ -363,10 +363,6 @@ class Schema:
             fields["from"] = self.start
         return fields
 
-    of_files = file_columns  # Released programs use this name.
-
-    is_unanswered = is_for_prediction  # Released programs use this name.
-
 
 def canonical(value: Any) -> str:
     """Return the canonical JSON text of a value: sorted keys, no spaces, non-ASCII characters unescaped."""

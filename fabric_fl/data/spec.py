@@ -199,8 +199,6 @@ class DataSpec:
             raise TableError(f"the record has no value for {', '.join(lacking)}", remedy="Give one that is plausible.")
         return table
 
-    unanswered = prediction_schema  # Released programs use this name.
-
 
 def _options_for_headers(reading: ReadingOptions, names: Collection[str]) -> ReadingOptions:
     """Reduce a file's reading options to those for parsing one record, whose fields have the headers `names`.
@@ -249,7 +247,3 @@ def _parse_counts(schema: Schema, counts: Any) -> Counts:
         if not all(type(number) is int and 0 <= number < 1 << 53 for number in numbers):
             raise SchemaError(f"the task's counts of {column.name} are not counts")
     return {name: tuple(counts[name]) for name in names}
-
-
-Terms = DataSpec
-"""The earlier name, which released programs use."""

@@ -5,17 +5,13 @@ from __future__ import annotations
 import re
 import unicodedata
 
-from fl_device.totals import TOTALS
 from fl_device.words import folded, heading, minus_first, without_zeros, word_of
 
 __all__ = [
-    "BIRTHDAYS",
     "ERRORS",
     "NO",
     "NOTHING",
-    "PERSONAL",
     "PLACEHOLDERS",
-    "TOTALS",
     "YES",
     "folded",
     "heading",

@@ -80,8 +80,7 @@ class Scaffold:
                 Notice(
                     "FL-WARN-OLD-CONTRACT",
                     f"{context.task.id} uses the first rule of SCAFFOLD, which settles on a wrong model if the "
-                    "organisations differ in size or an update is clipped. A new task on an upgraded contract has the "
-                    "corrected rule.",
+                    "organisations differ in size or an update is clipped. A new task has the corrected rule.",
                 )
             )
 

@@ -138,8 +138,6 @@ class ModelKind:
         """Whether the result is a table of statistics, with no held-out records to measure a loss on."""
         return bool(self.results) and not self.holds_out
 
-    answers = is_analysis  # Released programs use this name.
-
     @property
     def is_trained(self) -> bool:
         """Whether updates are steps of training, of which one can be left out, rather than totals that must add up."""

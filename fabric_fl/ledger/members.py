@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from contextlib import nullcontext
 from itertools import chain, count
 from typing import Any
 
-from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
-from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, needing_upgrade, parsed
+from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, parsed
 from fl_chaincode.member_records import usual_request_id
 from fl_chaincode.records import (
     ACTIVE,
@@ -86,9 +84,7 @@ class MemberCalls(ContractCalls):
         name = request_id or self.request_for(CLOSE_CONSORTIUM, CONSORTIUM)
         stored = next((motion for motion in self.motions() if motion.request_id == name), None)
         attachment = stored.attachment if stored else " ".join(self.outsiders()) or None
-        # A caller's invalid ID would get the same code as a kind of motion that the contract does not know.
-        with nullcontext() if request_id else needing_upgrade(Unknown.VALUE, "cannot close a consortium"):
-            return self.vote_on_motion(name, CLOSE_CONSORTIUM, CONSORTIUM, attachment=attachment)
+        return self.vote_on_motion(name, CLOSE_CONSORTIUM, CONSORTIUM, attachment=attachment)
 
     def outsiders(self) -> tuple[str, ...]:
         """Return the MSP IDs of the organisations that are no `members`, but are active or can reinstate themselves."""
@@ -287,10 +283,8 @@ class MemberCalls(ContractCalls):
         return parsed(_parse_budget, self._evaluate("privacy:Read", msp_id, purpose))
 
     def budgets(self, msp_id: str) -> tuple[Budget, ...]:
-        """Return an organisation's privacy budgets, or an empty tuple if the contract is too old to support them."""
-        with SkippedIfTooOld(Unknown.FUNCTION):
-            return self._list(_parse_budget, "privacy:List", msp_id)
-        return ()
+        """Return an organisation's privacy budgets."""
+        return self._list(_parse_budget, "privacy:List", msp_id)
 
     def revoke(self, purpose: str, number: int) -> Declaration:
         """Permanently revoke one of the caller's data declarations, which flags every model trained on that data."""

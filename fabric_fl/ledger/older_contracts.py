@@ -1,82 +1,47 @@
-"""Recognise a contract of an earlier release by the code with which it rejects a call, and find what it accepts.
+"""Recognise a contract of an earlier release: it rejects the form of a call that the installed contract accepts.
 
-Members upgrade their programs at different times, so a channel's contract may be older than this one. A caller tries
-the newest form of a call first. The wording of a rejection is never compared, because it differs between releases.
+The contract does not tell its release. A rejection's wording differs between releases, so only its code counts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from enum import Enum
-from typing import Any
+from collections.abc import Sequence
 
 from fabric_fl.errors import FabricFLError
-from fl_chaincode.errors import parse
-from fl_chaincode.specification import GUARD_RULE
+from fl_chaincode.errors import FLError, parse
 from hlf.gateway.errors import GatewayError
 
-
-class Unknown(Enum):
-    """What an older contract may not know of a valid call, with the code of its rejection."""
-
-    FUNCTION = "FL-FUNCTION-UNKNOWN"
-    ARGUMENT = "FL-ARGUMENT-COUNT"
-    FIELD = "FL-JSON-FIELD"
-    VALUE = "FL-ARGUMENT-INVALID"
+_UNKNOWN_FUNCTION = "FL-FUNCTION-UNKNOWN"
+_UNKNOWN_CALL = (_UNKNOWN_FUNCTION, "FL-ARGUMENT-COUNT")
+_UNKNOWN_CONTENT = ("FL-JSON-FIELD", "FL-ARGUMENT-INVALID")
+_CHECKED_BY_RULE = ("exchanges:Post", "rounds:Vote", "updates:Publish", "validations:Submit")
+"""Functions that give the codes of `_UNKNOWN_CONTENT` also for arguments that are well formed, but do not fit."""
 
 
-def is_too_old(error: FabricFLError, *unknown: Unknown) -> bool:
-    """Return whether the contract has rejected a call for not knowing one of these parts of it."""
-    codes = {error.code}
-    if isinstance(error, GatewayError):  # Fabric passes the contract's code on inside a text.
-        texts = (error.message, *(detail.message for detail in error.details))
-        codes = {code for code, _ in filter(None, map(parse, texts))}
-    return any(each.value in codes for each in unknown)
+class ContractTooOldError(FabricFLError):
+    """The channel's contract is of an earlier release, and does not know a call. Nothing was written."""
+
+    code = "FL-CONTRACT-OLD"
+    remedy = (
+        "A majority of the members must install this release, and run `fabric-fl network upgrade`. "
+        "Then repeat this; a service continues automatically."
+    )
 
 
-class SkippedIfTooOld:
-    """A `with` block that ends without an error if the contract does not know one of these parts of a call in it."""
+def is_too_old(code: str, function: str, arguments: Sequence[str]) -> bool:
+    """Return whether a contract that rejects this call with this code is older than the installed one."""
+    if code not in _UNKNOWN_CALL and (code not in _UNKNOWN_CONTENT or function in _CHECKED_BY_RULE):
+        return False
+    from fl_chaincode.dispatching import decode_call  # It loads all rules.
 
-    def __init__(self, *unknown: Unknown) -> None:
-        self._unknown = unknown
-
-    def __enter__(self) -> None:
-        return None
-
-    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> bool:
-        return isinstance(error, FabricFLError) and is_too_old(error, *self._unknown)
-
-
-def with_first_guard(spec: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return a task specification whose guard, if it has the newest, has version 1 instead."""
-    guard = spec.get("guard")
-    if not isinstance(guard, Mapping) or guard.get("v") != GUARD_RULE:
-        return spec
-    return {**spec, "guard": {name: value for name, value in guard.items() if name != "steps"} | {"v": 1}}
+    try:
+        decode_call(function, arguments)
+    except FLError:
+        return False
+    return True
 
 
-def task_fallbacks(spec: Mapping[str, Any], newest: Mapping[str, Any]) -> Iterator[tuple[Mapping[str, Any], str]]:
-    """Yield (task specification, warning) pairs to try in turn if an older chaincode rejects the `newest` one.
-
-    Each specification omits one further feature that older chaincodes lack, and the warning says what the user loses.
-    `spec` is the user's original specification, before the newest variants of its algorithms were selected.
-    """
-    quantisation = newest.get("quantisation")
-    if isinstance(quantisation, Mapping) and "statistics" in quantisation:
-        newest = {**newest, "quantisation": {name: quantisation[name] for name in quantisation if name != "statistics"}}
-        yield newest, "has no scale for this model's large running statistics, so their changes may not fit"
-    if newest.get("guard") is not None:
-        newest = {name: value for name, value in newest.items() if name != "guard"}
-        yield newest, "has no guard, so one member's overlong update can ruin the model"
-    if newest.get("stop") != spec.get("stop"):
-        newest = {**newest, "stop": spec["stop"]}
-        yield newest, "stops wrongly if a loss is above a million or below a millionth"
-    if newest.get("training") != spec.get("training"):
-        newest = {**newest, "training": spec["training"]}
-        yield newest, "has only the first rule of SCAFFOLD, which can settle on a wrong model"
-    rule = spec.get("aggregation")
-    if isinstance(rule, Mapping) and "heaviest" in rule:
-        newest = {**newest, "aggregation": {name: value for name, value in rule.items() if name != "heaviest"}}
-        yield newest, "does not limit the weight of one organisation"
-    if newest.get("masking") != spec.get("masking"):
-        yield {**newest, "masking": spec["masking"]}, "forms new groups for each masked task"
+def lacks_function(error: GatewayError) -> bool:
+    """Return whether a call that was made directly through a gateway has failed for an unknown function."""
+    texts = (error.message, *(detail.message for detail in error.details))
+    return any(code == _UNKNOWN_FUNCTION for code, _ in filter(None, map(parse, texts)))

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Generic
 
+from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.ledger.transport import ContractCalls, LedgerRefused, R, decoded, parsed
 from fl_chaincode.codec import Record
 from fl_chaincode.queries import MAX_CONTAINED
@@ -85,11 +87,10 @@ class RecordCalls(ContractCalls):
     ) -> bytes:
         query = {"kind": kind.PREFIX, "size": size} | ({"where": dict(where)} if where else {})
         query |= {"bookmark": bookmark} if bookmark is not None else {}
-        ask = partial(self._evaluate, "records:Page")
-        if not hint or not hint.isprintable():
-            return ask(query)
-        narrow = query | {"containing": hint[:MAX_CONTAINED]}
-        return self._newest_accepted("records:Page", partial(ask, narrow), partial(ask, query))
+        if hint and hint.isprintable():
+            with suppress(ContractTooOldError):  # An audit must work on any contract, and a hint only saves time.
+                return self._evaluate("records:Page", query | {"containing": hint[:MAX_CONTAINED]})
+        return self._evaluate("records:Page", query)
 
     def records(
         self, kind: type[R], where: Mapping[str, str | int] | None = None, *, page_size: int = PAGE, hint: str = ""
@@ -97,7 +98,7 @@ class RecordCalls(ContractCalls):
         """Yield all records of a kind whose fields have these values, page after page.
 
         `hint` is a text that the stored JSON of each wanted record contains. The contract then skips other records
-        without decoding or sending them. An older contract ignores the hint, so check the records that you get.
+        without decoding or sending them. You can still get other records, so check those that you get.
         """
         bookmark: str | None = None
         while True:

@@ -29,7 +29,6 @@ from fl_chaincode.responses import (
     Electorate,
     Exchanged,
     Exchanging,
-    Participation,
     Renewal,
     Revealed,
     ScoreBoard,
@@ -43,7 +42,6 @@ from fl_chaincode.training.quorum import DISPUTE, FIX, current_attestations, dec
 __all__ = [
     "Action",
     "Attested",
-    "Contribution",
     "Electorate",
     "Exchanged",
     "Revealed",
@@ -54,7 +52,6 @@ __all__ = [
     "Unsettled",
 ]
 
-Contribution = Participation  # The earlier name, which released programs use.
 
 _LARGE = 1 << 25  # From this model size in bytes, each update is fetched as soon as it is revealed.
 
@@ -125,7 +122,7 @@ class TaskStatus(Answer):
     cancel_wanted_by: tuple[str, ...]
     cancelled: bool
     actions: tuple[Action, ...]
-    absent: tuple[str, ...] = ()  # an older contract omits it
+    absent: tuple[str, ...] = ()
     exchange: Exchanging | None = None
     renewal: Renewal | None = None
 

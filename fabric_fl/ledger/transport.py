@@ -9,8 +9,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Mapping
 from copy import copy
 from functools import partial
 from numbers import Integral
@@ -19,7 +18,7 @@ from typing import Any, Protocol, Self, TypeVar
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.conflicts import LostConflicts, WriteFinder
 from fabric_fl.ledger.newer_fields import without_newer_fields
-from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown, is_too_old
+from fabric_fl.ledger.older_contracts import ContractTooOldError, is_too_old
 from fabric_fl.ledger.unknown_outcome import advising
 from fl_chaincode import canonical
 from fl_chaincode.codec import Record
@@ -70,18 +69,6 @@ class LedgerRefused(FabricFLError):  # noqa: N818 -- what happened; nothing is w
         super().__init__(message, code=code, remedy=remedy or remedy_of(code, message))
 
 
-@contextmanager
-def needing_upgrade(unknown: Unknown, lack: str) -> Iterator[None]:
-    """Give the rejection of a valid call by an older contract a remedy, which says what that contract lacks."""
-    try:
-        yield
-    except LedgerRefused as refusal:
-        if not is_too_old(refusal, unknown):
-            raise
-        remedy = f"The contract is older than this program, and {lack}: upgrade the contract."
-        raise LedgerRefused(refusal.code, refusal.message, remedy=remedy) from None
-
-
 class LedgerFormatError(FabricFLError):
     """The installed fabric-fl cannot parse a response of the contract, usually because the contract is newer."""
 
@@ -102,8 +89,8 @@ class ContractCalls:
         outage_ended: When it last answered after an outage, by `scheduler.monotonic`; minus infinity if there was none.
         outage_began: When that outage began.
 
-    Every method raises LedgerRefused where the contract refuses, and a GatewayError if a call still fails after
-    `patience` seconds.
+    Every method raises LedgerRefused if the contract refuses, ContractTooOldError if it is too old to know the call,
+    and a GatewayError if a call still fails after `patience` seconds.
     """
 
     def __init__(
@@ -116,7 +103,6 @@ class ContractCalls:
         self.outage_began = self.outage_ended = -math.inf
         self._unanswered_since: float | None = None
         self._is_tolerant = False
-        self._lacks: set[str] = set()  # The queries whose newest arguments the contract has rejected.
         self._origin: ContractCalls | None = None  # In a derived client: the original, which records outages for both.
 
     @property
@@ -160,14 +146,6 @@ class ContractCalls:
     def _evaluate(self, function: str, *args: Any) -> bytes:
         return (self._origin or self)._call_with_retry(self._contract.evaluate, function, *map(_encode_argument, args))
 
-    def _newest_accepted(self, function: str, newest: Callable[[], T], older: Callable[[], T]) -> T:
-        """Run the `newest` form of a query, or the `older` one if the contract is too old for the new arguments."""
-        if function not in self._lacks:
-            with SkippedIfTooOld(Unknown.ARGUMENT, Unknown.FIELD):
-                return newest()
-            self._lacks.add(function)
-        return older()
-
     def _submit(self, function: str, *args: Any) -> bytes:
         encoded = map(_encode_argument, args)
         with advising("Repeat the call with the same arguments, which pays nothing twice."):
@@ -193,7 +171,7 @@ class ContractCalls:
                 self.has_answered |= refused is not None
                 if refused is not None and DISAGREEMENT not in error.message:
                     self._note_answer()
-                    raise refused from None  # The errors of the transport would only repeat it.
+                    raise _with_cause(refused, *args) from None  # The errors of the transport would only repeat it.
                 backoff = backoff or Backoff(self._patience)
                 if is_doubtful(error):
                     doubt = doubt or Backoff(min(self._patience, DOUBTFUL_RETRY_S))
@@ -201,10 +179,10 @@ class ContractCalls:
                         continue
                 explained = conflicts.explained(error)
                 if not is_transient(error) or not backoff.wait():
-                    raise (refused or explained) from error
-            except LedgerRefused:  # from a contract in this process
+                    raise (_with_cause(refused, *args) if refused else explained) from error
+            except LedgerRefused as refused:  # from a contract in this process
                 self._note_answer()
-                raise
+                raise _with_cause(refused, *args) from refused.__cause__
             else:
                 self._note_answer()
                 return answer
@@ -218,6 +196,13 @@ class ContractCalls:
         self.has_answered, self._unanswered_since = True, None
         if since is not None and now - since >= _OUTAGE_S:
             self.outage_began, self.outage_ended = since, now
+
+
+def _with_cause(refusal: LedgerRefused, function: str, *arguments: str) -> FabricFLError:
+    """Return the error for a rejected call: `ContractTooOldError` if the contract's age is the cause."""
+    if not is_too_old(refusal.code, function, arguments):
+        return refusal
+    return ContractTooOldError(f"the channel's contract is older than this program: {refusal.message}")
 
 
 def _encode_argument(value: Any) -> str:

@@ -8,7 +8,6 @@ from dataclasses import dataclass
 
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import Sentence, all_of, in_words, joined
-from fabric_fl.ledger.older_contracts import SkippedIfTooOld, Unknown
 from fabric_fl.ledger.records import RecordCalls
 from fabric_fl.ledger.status import TaskStatus, Unsettled, agreeing
 from fl_chaincode.records import (
@@ -291,34 +290,13 @@ def missing(status: TaskStatus) -> tuple[str, ...]:
     return tuple(trainer for trainer in status.round.selected if trainer not in status.submitted)
 
 
-def older_jobs_notice(status: TaskStatus) -> str:
-    """Return a notice to a task's creator if its guard may be why trainers have not begun; otherwise "".
-
-    The ledger does not show which release an organisation's job runs. A creator that trains begins first.
-    """
-    guard = status.task.guard
-    if guard is None or status.finished or status.head.j:
-        return ""
-    absent, release = missing(status), "0.4.0" if guard.v == 1 else "0.5.0"
-    if not absent or status.task.sponsor in absent:
-        return ""
-    return (
-        "Ask "
-        + all_of(absent)
-        + f" whether the job was started. If it has ended with an error, check its version: {status.task.id} has a "
-        f"guard, so a job of fabric-fl {release} or earlier must be upgraded."
-    )
-
-
 def declined(ledger: RecordCalls, status: TaskStatus) -> tuple[str, ...]:
     """Return the trainers that a task is still waiting for, but that have declined to take part."""
     absent = missing(status)
     if not absent:
         return ()
-    with SkippedIfTooOld(Unknown.FUNCTION, Unknown.VALUE):
-        said = {record.participant for record in ledger.records(Decline, {"task": status.task.id})}
-        return tuple(participant for participant in absent if participant in said)
-    return ()
+    said = {record.participant for record in ledger.records(Decline, {"task": status.task.id})}
+    return tuple(participant for participant in absent if participant in said)
 
 
 def _wait_for_missing(what: str, wanted: tuple[str, ...], done: Container[str]) -> tuple[Wait, ...]:

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from math import isqrt
 
+from fabric_fl._util.text import count_of
 from fabric_fl.aggregation.millionths import metric_values
 from fabric_fl.ledger.display_names import called, joined, organisations
 from fabric_fl.reporting.contributions import relative
@@ -30,7 +31,7 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
         yield called(msp_id) + f" was paid nothing yet: no round of the task {task.id} has been settled."
         return
     shares, paid = sum(round_.settlement.share for round_ in rounds), sum(round_.paid for round_ in rounds)
-    rounds_of_it = f"{_count_of(len(rounds), 'round')} of the task {task.id}"
+    rounds_of_it = f"{count_of(len(rounds), 'round')} of the task {task.id}"
     yield called(msp_id) + f" was paid {paid} of {shares} tokens for {rounds_of_it}."
     yield from masked(task)
     if scored_groups(task):
@@ -88,7 +89,7 @@ def _checking_pay_lines(round_: RoundPay, msp_id: str) -> Iterator[str]:
     if not round_.checking:
         return
     if msp_id in round_.checkers:
-        yield f"Checking: {round_.checking} / {_count_of(round_.validators, 'validator')} = {round_.checked} tokens."
+        yield f"Checking: {round_.checking} / {count_of(round_.validators, 'validator')} = {round_.checked} tokens."
     else:
         yield "Checking: nothing. When the model was committed, it had not both checked it and scored every update."
 
@@ -105,7 +106,7 @@ def _training_pay_lines(task: Task, msp_id: str, round_: RoundPay) -> Iterator[s
         yield from _standing_lines(round_, round_.standing, round_.grades[msp_id])
         yield from _contribution_lines(round_, msp_id, round_.grades)
     elif task.scoring.is_cumulative:
-        count = _count_of(len(round_.grades), "trainer")
+        count = count_of(len(round_.grades), "trainer")
         yield f"Training: {round_.training} / {count} = {round_.trained} tokens, because all were masked in one group."
         return
     else:
@@ -269,7 +270,3 @@ def points(score: int) -> str:
 def grade(value: int) -> str:
     """Format a ratio that is stored as an integer in millionths with two decimals: 1250000 becomes "1.25"."""
     return f"{value / 1e6:.2f}"
-
-
-def _count_of(number: int, what: str) -> str:
-    return f"{number} {what}" if number == 1 else f"{number} {what}s"

@@ -51,7 +51,3 @@ def is_compared_with_itself(task: Task, settlement: Settlement) -> bool:
     """
     scored = scores_of_round(task, settlement)
     return len(settlement.scores) > 1 and sum(scored[unit].mark is not None for unit in settlement.scores) == 1
-
-
-Worth = RoundScore
-"""The earlier name, which released programs use."""

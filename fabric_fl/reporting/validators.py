@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from fabric_fl._util.text import format_bytes
 from fabric_fl.aggregation.sizes import update_bytes
 from fabric_fl.ledger.display_names import in_words, organisations
 from fl_chaincode.records import Task
@@ -38,11 +39,3 @@ def traffic_warning(task: Task, *, in_form: bool = False) -> str:
         f"each of {count} validators reads the updates of {task.k} trainers, which moves up to "
         f"{format_bytes(count * task.k * update_bytes(task.model.size, task.bits))} in each round; {remedy}"
     )
-
-
-def format_bytes(count: int) -> str:
-    """Format a number of bytes in kB, MB, GB or TB, with three significant digits."""
-    for unit, scale in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)):
-        if count >= 0.9995 * scale:  # From 999.5 MB on, for example, three digits would print as 1e+03 MB.
-            return f"{count / scale:.3g} {unit}"
-    return f"{count / 1e3:.3g} kB"

@@ -139,6 +139,3 @@ def _repeat_analysis(
         "series": task.series or task.id,  # The ID of the first analysis, which all its repetitions share.
     }
     return TaskDraft(spec, blob)
-
-
-succeed = next_task  # the name in earlier versions

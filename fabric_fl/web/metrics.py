@@ -78,18 +78,13 @@ def _round_metrics(snapshot: Snapshot) -> Iterator[Metric]:
     yield models
     about = "Rounds of a task, by status."
     rounds = GaugeMetricFamily("fabric_fl_rounds", about, labels=["task", "status"])
-    former = GaugeMetricFamily(
-        "fabric_fl_rounds_total", "The former name of fabric_fl_rounds.", labels=["task", "status"]
-    )
     query = (
         "SELECT json_extract(value, '$.task'), json_extract(value, '$.status'), count(*) FROM record"
         " WHERE key >= ? AND key < ? GROUP BY 1, 2"
     )
     for task, status, count in snapshot.rows(query, *key_range(Round)):
         rounds.add_metric([task, status], count)
-        former.add_metric([task, status], count)
     yield rounds
-    yield former
     seconds = SummaryMetricFamily(
         "fabric_fl_round_seconds", "From a round's first transaction to its model.", labels=["task"]
     )

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+from fabric_fl._util.text import format_bytes
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.workbook import is_workbook
 from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of, inline_yaml
@@ -16,7 +17,7 @@ from fabric_fl.data.mapping.infer_schema import draft_schema, headers_of, inline
 MAX_BYTES = 900_000
 """The number of bytes of a file that the page's script sends. A longer text file is truncated."""
 _ONLY_THE_TOP = (
-    f"This form has read only the first {MAX_BYTES // 1000} kB. `fabric-fl task draft --help` shows how to "
+    f"This form has read only the first {format_bytes(MAX_BYTES)}. `fabric-fl task draft --help` shows how to "
     "draft from all rows, which a sorted table needs."
 )
 

@@ -18,6 +18,7 @@ from functools import partial
 from pathlib import Path
 from typing import IO
 
+from fabric_fl._util.text import format_bytes
 from fabric_fl.data.clarifications import without_options
 from fabric_fl.data.errors import TableError
 from fabric_fl.errors import FabricFLError
@@ -235,14 +236,14 @@ class TableStore:
         """
         if size > self.max_bytes:
             raise FileRefused(
-                f"the table has more than {format_size(self.max_bytes)}",
+                f"the table has more than {format_bytes(self.max_bytes)}",
                 code="FL-FILE-SIZE",
                 remedy="Remove the columns that are not needed, or use `fabric-fl data pack FILE --task TASK --out "
                 "FOLDER`, which has no limit.",
             )
         if size > (self.free_bytes() if free is None else free):
             raise FileRefused(
-                f"the stored tables have reached their limit of {format_size(self._quota)}",
+                f"the stored tables have reached their limit of {format_bytes(self._quota)}",
                 code="FL-FILE-FULL",
                 remedy="Delete one that you no longer need, and add this table again.",
             )
@@ -274,11 +275,3 @@ def display_name(name: str) -> str:
     """Return a file's display name: the last part of its path, without unprintable characters."""
     last = name.replace("\\", "/").rpartition("/")[2]
     return "".join(letter for letter in last if letter.isprintable())[:_MAX_NAME_LENGTH].strip() or "table"
-
-
-def format_size(size: int) -> str:
-    """Return a size in bytes as text, such as "1.5 GB"."""
-    for unit, bytes_ in (("GB", 1 << 30), ("MB", 1 << 20), ("kB", 1 << 10)):
-        if size >= bytes_:
-            return f"{size / bytes_:.3g} {unit}"
-    return f"{size} bytes"

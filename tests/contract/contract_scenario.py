@@ -9,10 +9,11 @@ import pytest
 from hypothesis import settings
 from specifications import ORGANISATIONS, TASK, specification
 
-from fl_chaincode import FLError
+from fabric_fl.ledger.older_contracts import is_too_old
 from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import H
 from fl_chaincode.codec import Record
+from fl_chaincode.errors import FLError
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
 from fl_chaincode.memory import MemoryLedger, Transaction
 from fl_chaincode.records import ACTIVE, Entry, Lengths, Participant, RuleOutput, Supply
@@ -89,6 +90,7 @@ class Scenario:
         with pytest.raises(FLError) as caught:
             self.endorse(who, function, *arguments)
         assert caught.value.code == code, str(caught.value)
+        assert not is_too_old(code, function, [argument(value) for value in arguments]), "it would be called too old"
         return caught.value
 
     @property

@@ -8,8 +8,9 @@ from typing import Any
 from contract_scenario import ORG1, ORG2, TASK, Scenario, caller, declaration, specification
 from functions import row_of
 
-from fl_chaincode import FLError, dispatch
 from fl_chaincode.canonical import H, decode
+from fl_chaincode.dispatching import dispatch
+from fl_chaincode.errors import FLError
 
 NASTY = [
     "",

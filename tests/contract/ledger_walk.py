@@ -23,7 +23,7 @@ from member_model import RefusedError
 from walk_calls import Block, Calls
 from walk_spelling import Call, spell
 
-from fl_chaincode import FLError
+from fl_chaincode.errors import FLError
 from fl_chaincode.memory import MemoryLedger, Transaction
 
 FOUNDERS = ORGANISATIONS[:3]

@@ -6,7 +6,8 @@ import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, Scenario, argument, caller, specification
 from market_scenario import Market
 
-from fl_chaincode import FLError, dispatch
+from fl_chaincode.dispatching import dispatch
+from fl_chaincode.errors import FLError
 from fl_chaincode.records import Outsider
 
 SHOP, GUEST = "ShopMSP", "GuestMSP"

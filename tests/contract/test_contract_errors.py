@@ -19,9 +19,8 @@ from contract_scenario import (
 )
 from crossing_scenario import Crossed, crossing, messages, seats
 
-from fl_chaincode import FLError
 from fl_chaincode.canonical import H
-from fl_chaincode.errors import HELP, parse
+from fl_chaincode.errors import HELP, FLError, parse
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import Head, Round
 

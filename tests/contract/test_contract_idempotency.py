@@ -9,7 +9,7 @@ from every_call import call_everything
 from functions import WRITING
 from market_scenario import Market
 
-from fl_chaincode import FLError
+from fl_chaincode.errors import FLError
 from fl_chaincode.memory import Transaction
 
 

@@ -18,8 +18,9 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger as Clients
 from fabric_fl.workspace import actions
-from fl_chaincode import FLError, dispatch
 from fl_chaincode.canonical import H
+from fl_chaincode.dispatching import dispatch
+from fl_chaincode.errors import FLError
 from fl_chaincode.levels import NEWEST_LEVEL, signed_level
 from fl_chaincode.memory import MemoryLedger, Transaction
 from fl_chaincode.records import Participant

@@ -7,7 +7,7 @@ from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, Scenario, call
 from hypothesis import given
 from hypothesis import strategies as st
 
-from fl_chaincode import FLError
+from fl_chaincode.errors import FLError
 
 SCORES = {ORG1: 1, ORG2: 1, ORG3: 1}
 

@@ -16,7 +16,7 @@ from specifications import ORGANISATIONS
 from troublemaker import Troublemaker, parsed
 
 from fabric_fl.ledger import FLLedger, LedgerRefused
-from fl_chaincode import FLError
+from fl_chaincode.errors import FLError
 from fl_chaincode.record_types import KINDS
 from fl_chaincode.records import SUSPENDED
 from fl_chaincode.routes import FUNCTIONS

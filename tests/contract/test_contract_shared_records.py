@@ -9,9 +9,9 @@ from every_call import call_everything
 from market_scenario import Market
 
 from fabric_fl.ledger.status import TaskStatus
-from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
 from fl_chaincode.codec import Record
+from fl_chaincode.dispatching import dispatch
 from fl_chaincode.records import Task
 from fl_chaincode.state import Reader
 from fl_chaincode.training.status import status

@@ -13,7 +13,8 @@ from mirrored import RecordedLedger
 from pilot import Pilot
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.network import Address, NetworkError, Organisation
+from fabric_fl.network import NetworkError
+from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.network.membership.joining import Newcomer
 from fabric_fl.network.plan import Plan, save

@@ -17,8 +17,8 @@ from typing import Any
 from contract_scenario import Scenario, argument, caller
 from functions import row_of
 
-from fl_chaincode import FLError
 from fl_chaincode.canonical import H
+from fl_chaincode.errors import FLError
 from fl_chaincode.memory import Transaction
 
 Arguments = tuple[Any, ...]

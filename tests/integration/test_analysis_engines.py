@@ -20,10 +20,12 @@ from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.audit import replay_task
 from fabric_fl.cli.support.session import open_session
-from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer, TrainingTask, training_seed
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.tabular.counts_creation import count_data
+from fabric_fl.tasks.taskfile import read_task_file
 from fl_chaincode.records import Task
 
 ORGANISATIONS = 4
@@ -103,11 +105,11 @@ def test_an_analysis_commits_the_digests_computed_directly_from_the_files(
     threads = [threading.Thread(target=me.run, args=(name,), daemon=True) for me in participants]
     draft = read_task_file(tmp_path / "task.yaml")
     with open_session(profiles[0]) as session:
-        counted(session.ledger, session.store, session.reader, draft)
+        count_data(session.ledger, session.store, session.reader, draft)
         for thread in threads:
             thread.start()
         deadline = time.monotonic() + 120
-        while (ready := counted(session.ledger, session.store, session.reader, draft)) is None:
+        while (ready := count_data(session.ledger, session.store, session.reader, draft)) is None:
             assert time.monotonic() < deadline
             time.sleep(0.5)
         task = create_task(session.ledger, session.store, session.msp_id, ready)

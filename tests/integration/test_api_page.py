@@ -1,8 +1,5 @@
 """docs/reference/api.md and docs/train/tff.md: their examples run as they are printed."""
 
-import re
-from pathlib import Path
-
 import pytest
 from pages import Page, Printed
 from tff_tasks import run_program
@@ -60,15 +57,3 @@ def test_optional_methods_documents_every_optional_trainer_member():
     assert "python -m pydoc fabric_fl.learning.trainer.OptionalMethods" in Page.read("custom-trainers.md").text
     assert all(method.__doc__ for name, method in vars(OptionalMethods).items() if not name.startswith("_"))
     assert all(f"{name}: " in OptionalMethods.__doc__ for name in OptionalMethods.__annotations__)
-
-
-@pytest.mark.parametrize("module", re.findall(r"^\| `(fabric_fl[\w.]*)` \| .*$", PAGE, re.MULTILINE))
-def test_every_name_in_the_api_table_exists_and_has_an_example(module):
-    (row,) = re.findall(rf"^\| `{re.escape(module)}` \| (.*) \|$", PAGE, re.MULTILINE)
-    imported = __import__(module, fromlist=["_"])
-    links = re.findall(r"\[(.*?)\]\(([\w./-]*)#?[\w-]*\)", row)
-    pages = {name: page or "api.md" for names, page in links for name in re.findall(r"`(\w+)`", names)}
-    for name in re.findall(r"`(\w+)`", row):
-        assert hasattr(imported, name), name
-        sections = Page.read(Path(pages[name]).name).text.partition("\n## ")[2]  # of the page that the name links to
-        assert re.search(rf"\b{name}\b", sections), name

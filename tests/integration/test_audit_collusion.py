@@ -18,8 +18,9 @@ from fabric_fl.audit import Verification, export, verify
 from fabric_fl.audit.chain import Chain
 from fabric_fl.audit.rebuilt_state import SnapshotState, derived_ledger
 from fabric_fl.audit.reexecute import describe_deviation
-from fl_chaincode import canonical, dispatch
+from fl_chaincode import canonical
 from fl_chaincode.caller import Caller
+from fl_chaincode.dispatching import dispatch
 from fl_chaincode.records import Entry, Round
 from hlf.ledger.kvledger import KVLedger
 from hlf.ledger.rwset import Height, RWSetBuilder, TxRWSet

@@ -28,8 +28,8 @@ from contract_scenario import EVERY_ROLE, ORGANISATIONS
 from ledger_walk import seeded
 from walk_rounds import STRANGER
 
-from fl_chaincode import FLError
 from fl_chaincode.caller import Caller
+from fl_chaincode.errors import FLError
 from fl_chaincode.memory import MemoryLedger, Transaction
 
 COMMAND = (sys.executable, "-m", "fl_chaincode")

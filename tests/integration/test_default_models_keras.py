@@ -19,7 +19,8 @@ def without_names(value):
 
 def test_the_architecture_is_the_one_that_keras_writes_and_the_weights_fit():
     keras = pytest.importorskip("keras")
-    from fabric_fl.learning import build_keras_model, describe_keras_model
+    from fabric_fl.learning import describe_keras_model
+    from fabric_fl.learning.tff.model import build_keras_model
 
     layers = keras.layers
     table = [layers.InputLayer((30,)), layers.Dense(16, "relu"), layers.Dense(1, "sigmoid")]

@@ -13,8 +13,8 @@ from soaking import times
 
 from fabric_fl import network
 from fabric_fl.cli.support.session import open_session
-from fabric_fl.devices import Register
 from fabric_fl.devices.enrolment import add_device
+from fabric_fl.devices.registry import Register
 from fabric_fl.network import Consortium
 from fl_device.client import Device, Identity
 from fl_device.data import OwnData

@@ -10,7 +10,8 @@ from click.testing import CliRunner
 import fabric_fl as fl
 from fabric_fl.aggregation import Tensors
 from fabric_fl.cli import main
-from fabric_fl.learning import ModelError, NumpyTrainer, TrainerError, TrainingTask, TrainResult, describe_mlp
+from fabric_fl.learning import ModelError, NumpyTrainer, TrainingTask, TrainResult, describe_mlp
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.tasks.taskfile import TaskFileError
 

@@ -20,7 +20,8 @@ from served_store import MB, QUOTA, SHARE, serving
 from waiting import wait_for
 
 from bench.lines import Line, relay
-from fabric_fl.blobs import BlobRefusedError, BlobStore, BlobUnreachableError, StoreFullError, StoreWaitError
+from fabric_fl.blobs import BlobRefusedError, BlobStore, BlobUnreachableError, StoreWaitError
+from fabric_fl.blobs.errors import StoreFullError
 from fabric_fl.cli import main
 from fabric_fl.jobs import store_access
 from fabric_fl.jobs.stores import NamedStores, own_store, store_of

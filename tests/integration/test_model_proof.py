@@ -229,14 +229,6 @@ def test_a_result_that_a_correction_has_replaced_gets_a_warning_without_its_name
     assert b"second-attempt" not in file.read_bytes() + receipt_of(file).response
 
 
-def test_an_earlier_contract_gives_a_proof_that_says_what_was_not_checked(results, tmp_path, monkeypatch):
-    with monkeypatch.context() as patched:
-        patched.setattr(receipts, "_QUERY", "models:Unknown")
-        file = results["study"].save(tmp_path / "model.npz")
-
-    assert "frozen and tied weights were not checked" in warnings_of(file)[-1]
-
-
 def test_a_proof_needs_the_tasks_own_architecture(saved):
     proof = Proof.from_text(label_of(saved)[PROOF])
 

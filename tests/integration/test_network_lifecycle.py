@@ -19,6 +19,7 @@ from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import Consortium, orphans
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import find_program
+from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.supervision import Supervisor
 from hlf.ca import CAClient
 from hlf.identity import SigningIdentity
@@ -243,7 +244,7 @@ def test_a_network_that_cannot_start_says_which_process_and_why(tmp_path):
     (tmp_path / "home").mkdir()
     (tmp_path / "home" / "devnet").write_text("a file where devnet keeps its ledger")
     try:
-        with pytest.raises(network.NotReadyError, match=r"devnet ended as soon as it was started: .*devnet"):
+        with pytest.raises(NotReadyError, match=r"devnet ended as soon as it was started: .*devnet"):
             network.up(Consortium.default(1).on_free_ports(), home=tmp_path / "home", engine="devnet", timeout_s=120)
     finally:
         network.down(tmp_path / "home", wipe=True)

@@ -14,8 +14,8 @@ from safetensors.numpy import load_file
 
 import fabric_fl as fl
 from fabric_fl.cli import main
-from fabric_fl.learning import ModelError, TrainerError, describe_mlp
-from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning import ModelError, describe_mlp
+from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.models import CommittedModels
 from fabric_fl.tasks.taskfile import TaskFileError

@@ -12,7 +12,8 @@ import numpy as np
 import pytest
 
 import fabric_fl as fl
-from fabric_fl.learning import ArrayLibrary, LearningUnavailableError, ModelError, library_lookup
+from fabric_fl.learning import ArrayLibrary, ModelError, library_lookup
+from fabric_fl.learning.errors import LearningUnavailableError
 from fabric_fl.learning.nested_arrays.library import NestedArrays
 from fabric_fl.testing import check_library
 

@@ -12,8 +12,8 @@ import pytest
 from waiting import wait_for
 
 import fabric_fl as fl
-from fabric_fl.learning import DataError, TrainerError, describe_mlp
-from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning import DataError, describe_mlp
+from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 
 NAMES = ["North", "South", "East"]

@@ -152,11 +152,10 @@ def run(program: Path, *arguments: object, cwd: Path) -> str:
 
 
 def test_the_wheels_hold_the_packages_their_licence_and_nothing_else(wheels):
-    contract, device = {"fabric_ccaas", "fl_chaincode", "hlf/chaincode"}, {"fl_device"}
-    loaded_by_hlf = {"hlf/__init__.py", "hlf/_moved.py", "hlf/import_aliases.py"}
+    contract, device = {"fl_chaincode", "hlf/chaincode"}, {"fl_device"}
     for wheel, packages in zip(wheels, ({"fabric_fl", "hlf"} | contract | device, contract, device), strict=True):
         names = {name for name in zipfile.ZipFile(wheel).namelist() if ".dist-info/" not in name}
-        assert {name for name in names if not name.startswith(tuple(packages))} <= loaded_by_hlf
+        assert {name for name in names if not name.startswith(tuple(packages))} <= {"hlf/__init__.py"}
         assert {f"{package}/py.typed" for package in packages} <= names
         assert any(name.endswith("/LICENSE") for name in zipfile.ZipFile(wheel).namelist())
 

@@ -5,14 +5,11 @@ from __future__ import annotations
 import hashlib
 import random
 import shutil
-import subprocess
-import sys
 import time
 from contextlib import contextmanager
 
 import numpy as np
 import pytest
-from earlier_release import is_in_history, unpack
 from served_store import MB, SHARE, serving
 from waiting import wait_for
 
@@ -22,7 +19,6 @@ from fabric_fl.blobs import BlobStore, BlobUnreachableError, operator_store, pac
 from fabric_fl.jobs.stores import own_store, store_of
 from fabric_fl.testing import Network
 
-RELEASE = "d5d37d83"  # 0.9.0, the last that does not pack
 UPDATE = np.random.default_rng(1).normal(0, 3000, 2_500_000).astype("<i4").tobytes()  # 13.6 of 32 bits
 DIGEST, SIZE = hashlib.sha256(UPDATE).hexdigest(), len(UPDATE)
 ASK = {"FL_Packing": "1"}
@@ -31,20 +27,6 @@ ASK = {"FL_Packing": "1"}
 @pytest.fixture(scope="module")
 def served(tmp_path_factory):
     with Network(3) as network, serving(network, tmp_path_factory.mktemp("store")) as started:
-        yield started
-
-
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    if not is_in_history(RELEASE):
-        pytest.skip(f"this checkout's history lacks {RELEASE}")
-    return unpack(RELEASE, tmp_path_factory.mktemp("release") / "lib")
-
-
-@pytest.fixture(scope="module")
-def earlier(served, released):
-    """The store of the earlier release, with the same folder."""
-    with beside(served, released.parent, released) as started:
         yield started
 
 
@@ -153,23 +135,6 @@ def test_a_line_that_breaks_before_a_full_frame_has_passed_still_makes_progress(
     line.down = Cut(40_000)
     with reader(served, line) as store:
         assert UPDATE.startswith(next(store.chunks(served.add(UPDATE), SIZE)))
-
-
-def test_a_reader_of_the_earlier_release_gets_the_blob(served, released):
-    program = (
-        "import sys; from fabric_fl.jobs.stores import store_of; from hlf.profile import ConnectionProfile as Profile\n"
-        "store = store_of(Profile.load(sys.argv[1]).participant, 'Org2MSP', sys.argv[2])\n"
-        f"print(len(store.read('{served.add(UPDATE)}', {SIZE})), 'fabric_fl.blobs.packing' in sys.modules)"
-    )
-    command = [sys.executable, "-c", program, served.network.organization("org1"), served.url]
-
-    assert subprocess.check_output(command, cwd=released, text=True).split() == [str(SIZE), "False"]
-
-
-def test_the_earlier_store_gets_plain_parts_and_rejects_a_packed_one(earlier):
-    assert carried_up(earlier) > SIZE
-    (earlier.blobs / DIGEST).unlink()
-    assert put_packed(earlier, packing.pack(UPDATE[:MB], 0)) == 422
 
 
 def put_packed(served, body, size=SIZE):

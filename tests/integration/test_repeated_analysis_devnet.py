@@ -17,11 +17,13 @@ from living import HOSPITALS, SCHEMA, fewest
 from fabric_fl import Participant
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
-from fabric_fl.coordinator import counted, create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.tabular.counts_creation import count_data
+from fabric_fl.tasks.taskfile import read_task_file
 from hlf.profile import ConnectionProfile
 
 FIRST = (*HOSPITALS,)[:3]
@@ -95,9 +97,9 @@ class Hospitals:
         draft = read_task_file(self.folder / "shock.yaml")
         with open_session(self.profiles["Org1MSP"]) as session:
             place = (session.ledger, session.store, session.reader, draft)
-            assert counted(*place) is None
-            self.take_part("shock", until=lambda: counted(*place) is not None)
-            ready = counted(*place)
+            assert count_data(*place) is None
+            self.take_part("shock", until=lambda: count_data(*place) is not None)
+            ready = count_data(*place)
             assert ready is not None
             create_task(session.ledger, session.store, session.msp_id, ready)
 

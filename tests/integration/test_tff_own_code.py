@@ -182,7 +182,6 @@ def test_a_model_fn_with_own_code_gives_tffs_weights(
     assert result.history[-1]["loss"] == pytest.approx(loss, abs=1e-4)
     assert "passes `model=model_fn` to `train`" in caplog.text
     assert "no effect" not in caplog.text
-    assert "FL-WARN-OWN-OPTIMIZER" not in caplog.text
 
 
 @pytest.mark.release

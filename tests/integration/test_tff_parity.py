@@ -13,11 +13,11 @@ from fabric_fl.aggregation import (
     read_model,
     write,
 )
-from fabric_fl.learning import TFFTrainer, build_keras_model, describe_keras_model, make_update, training_seed
+from fabric_fl.learning import TFFTrainer, describe_keras_model, make_update, training_seed
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.tff.clients import client_seed
 from fabric_fl.learning.tff.io_spec import Interface
-from fabric_fl.learning.tff.model import OPTIMIZERS, make_optimizer, model_fn
+from fabric_fl.learning.tff.model import OPTIMIZERS, build_keras_model, make_optimizer, model_fn
 from fabric_fl.learning.tff.runtime import libraries
 
 pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]

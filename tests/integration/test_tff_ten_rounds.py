@@ -23,9 +23,10 @@ from soaking import SOAKING, times
 from tff_rounds import STEPS, Committed, F, datasets, flat, run_rounds, slot, task_of
 from tff_tasks import data
 
-from fabric_fl.aggregation import FedAdagrad, FedAdam, FedAvgM, server_step
-from fabric_fl.learning import build_keras_model
+from fabric_fl.aggregation import server_step
+from fabric_fl.aggregation.server_optimizers import FedAdagrad, FedAdam, FedAvgM
 from fabric_fl.learning.models.export import learning_process, learning_process_state, to_keras
+from fabric_fl.learning.tff.model import build_keras_model
 from fl_chaincode.records import Task
 
 pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]

@@ -16,7 +16,7 @@ from release_variants import variants
 from scenes import LONG, RUNNING, RecordedScenario, consortium
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.devices import Register
+from fabric_fl.devices.registry import Register
 from hlf.devnet.identity import Organization
 
 pytestmark = needs_chromium

@@ -27,7 +27,6 @@ from fabric_fl.learning import (
     ModelDescription,
     TFFTrainer,
     TrainingTask,
-    build_keras_model,
     describe_keras_model,
     make_update,
     training_seed,
@@ -35,6 +34,7 @@ from fabric_fl.learning import (
 from fabric_fl.learning.datasets.examples import Examples
 from fabric_fl.learning.tff.clients import client_seed
 from fabric_fl.learning.tff.io_spec import Interface
+from fabric_fl.learning.tff.model import build_keras_model
 from fabric_fl.learning.tff.runtime import libraries
 from fl_chaincode.records import Task
 from fl_chaincode.training import selection

@@ -14,7 +14,8 @@ from torch.utils.data import DataLoader, Dataset
 from torch_network import LOSS, task_of
 
 import fabric_fl as fl
-from fabric_fl.learning import TorchTrainer, TrainerError
+from fabric_fl.learning import TorchTrainer
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.torch.model import describe_torch_model
 
 X = torch.randn(48, 4, generator=torch.Generator().manual_seed(0))

@@ -13,7 +13,7 @@ from flwr.client import ClientApp
 from flwr.server.strategy import FedAvg
 
 import fabric_fl as fl
-from fabric_fl.flower import FlowerAppError
+from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.project import BuiltApp, parse_settings
 
 ROOT = Path(__file__).parents[2]

@@ -16,7 +16,7 @@ from flower_app import CLASSIC, INITIAL, assert_same, run_with_flower, saved, wr
 from waiting import wait_for
 
 import fabric_fl as fl
-from fabric_fl.flower import FlowerAppError
+from fabric_fl.flower.errors import FlowerAppError
 
 NAMES = ["North", "South", "East"]
 MAIN = """

@@ -17,7 +17,7 @@ from flwr.serverapp.strategy import FedAvg, Strategy
 from packaging.version import Version
 
 import fabric_fl as fl
-from fabric_fl.flower import FlowerAppError
+from fabric_fl.flower.errors import FlowerAppError
 
 ROOT = Path(__file__).parents[2]
 OWN_START = """

@@ -16,9 +16,9 @@ from flwr.server import strategy as classic
 from flwr.server.compat.grid_client_proxy import GridClientProxy
 from flwr.serverapp import strategy as flower
 
-from fabric_fl.flower import FlowerAppError
 from fabric_fl.flower.classic import Classic
 from fabric_fl.flower.comparison import equivalent_of
+from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.hooks import allow_messages
 
 ADAPTIVE = {"learning_rate": "0.1", "epsilon": "0.001", "initial_preconditioner_value": "0"}

@@ -13,7 +13,7 @@ from own_tasks import EXAMPLES
 from torch import nn
 
 import fabric_fl as fl
-from fabric_fl.learning import TrainerError
+from fabric_fl.learning.errors import TrainerError
 
 UNSCORED = {"scoring": {"rule": "none"}}
 PRIVATE = {"purpose": "care", "privacy": {"epsilon": 1}, "rounds": 2, "accept": True, **UNSCORED}

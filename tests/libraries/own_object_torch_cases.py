@@ -14,7 +14,8 @@ from torch.utils.data import DataLoader, TensorDataset
 
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.learning import ModelError, TrainerError
+from fabric_fl.learning import ModelError
+from fabric_fl.learning.errors import TrainerError
 
 X = torch.randn(120, 4, generator=torch.Generator().manual_seed(0))
 Y = (X[:, 0] > 0).long()

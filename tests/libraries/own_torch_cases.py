@@ -18,8 +18,9 @@ from torch_network import LOSS, task_of
 
 import fabric_fl as fl
 from fabric_fl.aggregation import Tensors
-from fabric_fl.learning import DataError, ModelError, TorchTrainer, TrainerError
+from fabric_fl.learning import DataError, ModelError, TorchTrainer
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.own_code.copies import copy_of
 from fabric_fl.learning.own_code.examples import count_examples, split

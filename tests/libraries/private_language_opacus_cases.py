@@ -9,7 +9,7 @@ from sequence_models import CODES, LENGTH, MODELS, codes_of, records
 from torch.nn import functional
 
 import fabric_fl as fl
-from fabric_fl.learning import TrainerError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.testing import check_private_loop
 
 

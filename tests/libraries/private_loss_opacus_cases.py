@@ -18,7 +18,8 @@ from torch.nn import functional
 from torch.utils.checkpoint import checkpoint
 from torch.utils.data import DataLoader, TensorDataset, WeightedRandomSampler
 
-from fabric_fl.learning import TrainerError, TrainingError
+from fabric_fl.learning import TrainingError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.privacy import dp_sgd
 from fabric_fl.learning.torch import private_round
 

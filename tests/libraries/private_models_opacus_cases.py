@@ -17,7 +17,8 @@ from torch.nn import functional
 from torch.utils.checkpoint import checkpoint
 from torch.utils.data import Dataset
 
-from fabric_fl.learning import DataError, ModelError, TrainerError
+from fabric_fl.learning import DataError, ModelError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.privacy import dp_sgd
 from fabric_fl.learning.torch import private_round
 from fabric_fl.testing import check_private_loop

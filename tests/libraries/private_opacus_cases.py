@@ -16,7 +16,8 @@ from torch import nn
 from torch.utils.data import DataLoader, TensorDataset
 
 import fabric_fl as fl
-from fabric_fl.learning import ModelError, TrainerError
+from fabric_fl.learning import ModelError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.privacy import dp_sgd
 from fabric_fl.learning.torch import private_round
 from fabric_fl.tasks.taskfile import TaskFileError

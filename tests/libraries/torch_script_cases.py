@@ -27,7 +27,8 @@ from torch_network import LOSS, task_of
 
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TorchTrainer, TrainerError, describe_mlp
+from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TorchTrainer, describe_mlp
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.own_code.examples import count_examples
 from fabric_fl.learning.torch.data import TorchData

@@ -23,12 +23,13 @@ from pathlib import Path
 
 from fabric_fl import Participant, audit
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.coordinator import counted, create_task, read_task_file
-from fabric_fl.fabric.profile import ConnectionProfile
-from fabric_fl.gateway import connect
+from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
+from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.testing import Network
+from hlf.gateway import connect
+from hlf.profile import ConnectionProfile
 
 ORGANISATIONS = ("org1", "org2", "org3")
 BUDGET = 900
@@ -111,11 +112,11 @@ def create(home: Path, task: str) -> None:
     """Count everybody's data, and create the task."""
     (home / "task.yaml").write_text(TASK % task)
     draft = read_task_file(home / "task.yaml")
-    ledger_of(home, "org1", lambda ledger, store, reader: counted(ledger, store, reader, draft))
+    ledger_of(home, "org1", lambda ledger, store, reader: count_data(ledger, store, reader, draft))
     run(home, f"{task}-data")
 
     def finish(ledger: FLLedger, store: BlobStore, reader: BlobReader) -> None:
-        create_task(ledger, store, "Org1MSP", counted(ledger, store, reader, draft))
+        create_task(ledger, store, "Org1MSP", count_data(ledger, store, reader, draft))
 
     ledger_of(home, "org1", finish)
 

@@ -19,12 +19,13 @@ import numpy as np
 from leave import pack
 
 from fabric_fl import Participant, audit
-from fabric_fl.cli.session import open_session
-from fabric_fl.coordinator import count_data, create_task, read_task_file
+from fabric_fl.cli.support.session import open_session
+from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import LogTrainer, NoData, NumpyTrainer, TrainingTask, allowing
-from fabric_fl.learning.kinds import kind_of, make_trainer, part_of
-from fabric_fl.question import Question
-from fabric_fl.questions.resolving import resolve
+from fabric_fl.learning.registry import kind_of, make_trainer, part_of
+from fabric_fl.ledger.taskgroup import Question
+from fabric_fl.tasks.resolve import resolve
+from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.testing import Network
 
 NAMES = ("North", "South", "East", "West")
@@ -117,7 +118,7 @@ def run(home: Path, task: str, kind: str, running: str) -> None:
         with Participant.connect(home / f"org{site + 1}", trainer=trainer, on_wait=lambda _: None) as me:
             me.run(running, accept=True)
             if running == "numpy":
-                me.worth(running)
+                me.benefit(running)
 
     with ThreadPoolExecutor(len(NAMES)) as pool:
         list(pool.map(take_part, range(len(NAMES))))

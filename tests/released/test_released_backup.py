@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import json
 import tarfile
-from pathlib import Path
 
 import pytest
 from click.testing import CliRunner
 from leave_backup import PORTS, PURPOSE, create_for_purpose, declared_records
 from leave_own_code import STOPPED_IN, fit_line, line, records, train
 from leave_unfinished import outcome
+from release_variants import folders_since
 
 import fabric_fl as fl
 from fabric_fl import audit, network
@@ -18,7 +18,7 @@ from fabric_fl.cli import main
 from hlf.osutil import portability
 from hlf.osutil.ports import RESERVATIONS, private_directory
 
-VERSIONS = sorted(path.parent for path in Path(__file__).parent.glob("*/backup.json"))
+VERSIONS = folders_since("60132709")
 
 
 @pytest.fixture(scope="module", params=VERSIONS, ids=lambda version: version.name)

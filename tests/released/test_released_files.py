@@ -9,13 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from organisations import trainer
-from versions import OLDEST_AND_NEWEST
+from release_variants import FOLDERS
 
 from fabric_fl import Participant, audit
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
 from fabric_fl.testing import FL_CHAINCODE, Network
 from hlf.gateway import connect
+
+OLDEST_AND_NEWEST = [FOLDERS[0], FOLDERS[-1]]
 
 
 @pytest.fixture(params=OLDEST_AND_NEWEST, ids=lambda version: version.name)

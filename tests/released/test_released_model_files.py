@@ -10,16 +10,15 @@ from pathlib import Path
 import numpy as np
 import pytest
 from click.testing import CliRunner, Result
+from release_variants import folders_since
 from safetensors import safe_open
 from safetensors.numpy import load_file, save_file
-from versions import VERSIONS
 
 from fabric_fl.cli import main
 
 FILES = [
     pytest.param(version.name, name, model, id=f"{version.name}-{name}")
-    for version in VERSIONS
-    if (version / "model-files.json").exists()
+    for version in folders_since("84b5dc81")
     for name, model in json.loads((version / "model-files.json").read_text()).items()
 ]
 

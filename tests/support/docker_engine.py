@@ -16,9 +16,10 @@ from pathlib import Path
 
 from pages import ROOT, Printed, activated
 
-from fabric_fl.network import DockerError, Versions
+from fabric_fl.network.consortium import Versions
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.engine import find_program
+from fabric_fl.network.errors import DockerError
 
 SAMPLES = Path(os.environ.get("FABRIC_SAMPLES", ""))
 PROGRAMS = ("peer", "configtxgen", "configtxlator", "osnadmin", "fabric-ca-client")

@@ -20,7 +20,8 @@ from organisations import ORGANISATIONS, task_specification, trainer
 from fabric_fl import Participant
 from fabric_fl.aggregation import AggregationWorker
 from fabric_fl.audit import Finding, RoundReplay, replay
-from fabric_fl.blobs import BlobReader, BlobStore, StoreFullError
+from fabric_fl.blobs import BlobReader, BlobStore
+from fabric_fl.blobs.errors import StoreFullError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.records import RecordVersion
 from fl_chaincode.records import ABORT, Vote

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
-from fabric_fl.blobs import BlobMissingError, BlobStore, StoreFullError
+from fabric_fl.blobs import BlobMissingError, BlobStore
+from fabric_fl.blobs.errors import StoreFullError
 
 
 def _is_own_update(path: Path) -> bool:

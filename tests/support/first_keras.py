@@ -11,8 +11,8 @@ from own_tasks import OwnTask
 
 import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors
-from fabric_fl.learning import ModelError, TrainerError, TrainingTask
-from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning import ModelError, TrainingTask
+from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.factory import trainer_for_task
 
 X = np.random.default_rng(0).normal(3, 2, (96, 2)).astype("f4")

@@ -11,8 +11,8 @@ from own_tasks import OwnTask
 from scipy.sparse import coo_matrix, csr_matrix
 
 import fabric_fl as fl
-from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingTask
-from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning import DataError, ModelError, TrainingTask
+from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.copies import checked_reduction, copy_of

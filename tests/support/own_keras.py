@@ -6,7 +6,8 @@ from network_in_memory import network_in_memory
 from own_tasks import OwnTask
 
 import fabric_fl as fl
-from fabric_fl.learning import ModelError, TrainerError
+from fabric_fl.learning import ModelError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.keras.library import Keras
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.copies import copy_of

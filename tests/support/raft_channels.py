@@ -8,7 +8,7 @@ from fabric_protos.common import common_pb2, configtx_pb2, configuration_pb2
 from fabric_protos.orderer import configuration_pb2 as orderer_pb2
 from fabric_protos.orderer.etcdraft import configuration_pb2 as raft_pb2
 
-from fabric_fl.network import Address
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.consenters import Consenter
 from hlf.certificates import certificate_pem
 from hlf.devnet.identity import Organization, issue_server_certificate

@@ -9,17 +9,20 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from release_variants import folders_since
+
 from fabric_fl.testing import Network
 
 RELEASED = Path(__file__).parents[1] / "released"
 sys.path.append(str(RELEASED))  # Its scripts import each other, and tests/libraries needs them, too.
 
-from leave_own_code import GUARDED, PROGRAMS, STOPPED_IN, create, train  # noqa: E402
+from leave_own_code import GUARDED, PROGRAMS, RULED, STOPPED_IN, create, train  # noqa: E402
 from leave_unfinished import outcome  # noqa: E402
 
-TASKS = tuple(task for task in PROGRAMS if task not in GUARDED)
+TASKS = tuple(task for task in PROGRAMS if task not in GUARDED | RULED)
 GUARDED_TASKS = tuple(GUARDED)
-VERSIONS = sorted(path.parent for path in RELEASED.glob("*/own-code.json"))
+RULED_TASKS = tuple(RULED)
+VERSIONS = folders_since("dd02d903")
 
 
 @contextmanager

@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli.doctor import doctor
-from fabric_fl.learning import LearningUnavailableError
+from fabric_fl.learning.errors import LearningUnavailableError
 from fabric_fl.learning.keras.model import keras_3
 
 COMMAND = "-m fabric_fl.extras tensorflow"

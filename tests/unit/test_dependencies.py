@@ -22,7 +22,7 @@ from fabric_fl.extras import __main__ as command
 from hlf.osutil.pip_hint import package_argv
 
 ROOT = Path(__file__).parents[2]
-OURS = {"fabric_ccaas", "fabric_fl", "fl_chaincode", "fl_device", "hlf"}
+OURS = {"fabric_fl", "fl_chaincode", "fl_device", "hlf"}
 DISTRIBUTIONS = {
     "fabric_protos": "hyperledger-fabric-protos",
     "google.protobuf": "protobuf",
@@ -71,7 +71,7 @@ def imported(file):
     [
         (".", ("fabric_fl", "hlf", "chaincode/fl_chaincode", "device/fl_device")),
         ("hlf", ("hlf",)),
-        ("chaincode", ("chaincode/fl_chaincode", "chaincode/fabric_ccaas", "hlf/chaincode")),
+        ("chaincode", ("chaincode/fl_chaincode", "hlf/chaincode")),
         ("device", ("device/fl_device",)),
     ],
 )

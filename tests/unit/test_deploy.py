@@ -29,6 +29,7 @@ from manifests import (
     pod_templates,
     rendered,
 )
+from release_variants import FOLDERS
 
 from fabric_fl import __version__
 
@@ -64,7 +65,7 @@ def test_released_values_give_the_manifests_of_the_released_chart(name):
 
 
 def test_all_values_of_the_last_released_chart_are_still_valid():
-    with tarfile.open(ROOT / "tests" / "released" / "d5d37d83" / "chart.tgz") as chart:
+    with tarfile.open(FOLDERS[-1] / "chart.tgz") as chart:
         released = yaml.safe_load(chart.extractfile("fabric-fl/values.yaml"))
 
     assert released.keys() <= VALUES.keys()

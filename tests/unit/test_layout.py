@@ -21,7 +21,7 @@ from fabric_fl.extras import LISTS
 ROOT = Path(__file__).parents[2]
 # make tells its children that it is their parent, and they print more then; these tests may run under `make test`
 BY_HAND = {name: value for name, value in os.environ.items() if not name.startswith(("MAKE", "MFLAGS"))}
-PACKAGES = ("fabric_fl", "fl_chaincode", "hlf", "fabric_ccaas", "fl_device")
+PACKAGES = ("fabric_fl", "fl_chaincode", "hlf", "fl_device")
 OURS = ("fabric_fl", "hlf", "chaincode", "device", "network", "examples", "bench", "docs", "tests")
 
 

@@ -7,6 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 import yaml
+from release_variants import RELEASES
 
 import fabric_fl as fl
 from docs.generator import links, reference
@@ -129,7 +130,7 @@ def test_the_reference_has_every_call_command_field_function_and_error():
 def test_each_released_commit_has_its_version_and_the_changelog_has_that():
     versions = dict(re.findall(r"`(\w{7,8})` \(([\d.]+)\)", text_of("tests/released/README.md")))
 
-    assert set(versions) == {file.parent.name for file in ROOT.glob("tests/released/*/inventory.json")}
+    assert tuple(versions) == RELEASES
     assert [version for version in versions.values() if f"## [{version}]" not in text_of("CHANGELOG.md")] == []
 
 

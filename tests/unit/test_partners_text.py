@@ -32,7 +32,7 @@ from fabric_fl.data.formats.export import csv_line
 from fabric_fl.data.population import Population
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger
-from fabric_fl.network import Address, Organisation
+from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.membership.invitation import Request
 from fabric_fl.notices import Notice, warn
 from fabric_fl.web.rendering import environment
@@ -71,7 +71,7 @@ MARKERS = [
     "TARGET",
 ]
 COMMANDS = """\
-todo; balances; participant list; participant todo; prices show; orders list; market list; market volumes;
+todo; balances; participant list; prices show; orders list; market list; market volumes;
 consortium show; consortium motions; task list; task show risk; task show risk --all; task show own;
 task show gone; task validators own; scores own; round list own; models list risk; data show risk; data sent;
 task show own --all; results risk; ledger list task; ledger list motion;

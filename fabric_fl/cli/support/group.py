@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import difflib
 import inspect
 import re
@@ -15,7 +14,7 @@ _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`])")
 
 
 class Group(click.Group):
-    """A command group with aliases and headings, whose help does not truncate the commands' summaries.
+    """A command group with headings, whose help does not truncate the commands' summaries.
 
     Args:
         headings: The names of the commands below each heading of the help. Other commands follow them.
@@ -24,14 +23,6 @@ class Group(click.Group):
     def __init__(self, *args: Any, headings: Mapping[str, Sequence[str]] | None = None, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         self.headings = headings or {}
-        self.aliases: dict[str, str] = {}
-
-    def add_alias(self, alias: str, name: str) -> None:
-        """Accept another spelling of a command, which the help does not show."""
-        hidden = copy.copy(self.commands[name])
-        hidden.name, hidden.hidden = alias, True
-        self.add_command(hidden)
-        self.aliases[alias] = name
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         """Return the subcommand with this name, in its singular or plural form; None if there is none."""
@@ -60,7 +51,7 @@ class Group(click.Group):
         return self.commands.get(name)
 
     def _summaries(self) -> dict[str, str]:
-        helps = {name: command.help or "" for name, command in self.commands.items() if not command.hidden}
+        helps = {name: command.help or "" for name, command in self.commands.items()}
         paragraphs = {name: inspect.cleandoc(text).partition("\n\n")[0] for name, text in helps.items()}
         return {name: _SENTENCE_END.split(" ".join(text.split()))[0] for name, text in paragraphs.items()}
 
@@ -71,8 +62,7 @@ class Group(click.Group):
             for name in names
             if isinstance(group := self._named(name), Group) and (inner := group.get_command(ctx, typed))
         ]
-        close = difflib.get_close_matches(typed.lower(), names, n=1)
-        return below or [self.aliases.get(name, name) for name in close]
+        return below or difflib.get_close_matches(typed.lower(), names, n=1)
 
 
 def _singular_and_plural(name: str) -> Iterator[str]:

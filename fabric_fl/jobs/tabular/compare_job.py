@@ -23,7 +23,7 @@ from fabric_fl.tasks.tabular.benefit.local_baseline import train_local_baseline
 from fabric_fl.tasks.tabular.benefit.metric_comparison import GROUPS, MetricComparison
 from fl_chaincode.records import Task
 
-logger = logging.getLogger("fabric_fl.tabular.compare_job")  # Programs configure it by its released name.
+logger = logging.getLogger(__name__)
 
 
 def compare(part: Participation, task: str, chosen: int) -> tuple[Comparison, HoldoutPredictions]:

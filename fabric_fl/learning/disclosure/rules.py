@@ -66,5 +66,3 @@ class OwnRules:
                 code="FL-DATA-ALONE",
                 remedy='Ask the creator for fewer columns, or change "alone" in participant.json. Nothing was sent.',
             )
-
-    require_alone = require_max_unique  # Released programs use this name.

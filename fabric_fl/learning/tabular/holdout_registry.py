@@ -17,7 +17,7 @@ from fabric_fl.learning.datasets.holdout import LOST_HOLDOUT_REMEDY
 from fabric_fl.notices import warn
 from hlf.osutil.json_files import json_strings, read_json, write_json
 
-logger = logging.getLogger("fabric_fl.tabular.holdout_registry")  # Programs configure it by its released name.
+logger = logging.getLogger(__name__)
 
 
 class FirstSchemas:

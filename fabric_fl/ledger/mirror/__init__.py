@@ -5,21 +5,18 @@ contract's own queries on that file, and SQL only looks up records and times, so
 The file may be deleted at any moment: it is rebuilt from the ledger.
 """
 
-from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock, read_block
+from fabric_fl.ledger.mirror.blocks import Call, CopiedBlock
 from fabric_fl.ledger.mirror.contract import MirrorContract, mirrored_ledger
-from fabric_fl.ledger.mirror.database import Mirror, Reading, Snapshot
-from fabric_fl.ledger.mirror.follower import Follower, Following, MirrorProgress
+from fabric_fl.ledger.mirror.database import Mirror, Snapshot
+from fabric_fl.ledger.mirror.follower import Follower, MirrorProgress
 
 __all__ = [
     "Call",
     "CopiedBlock",
     "Follower",
-    "Following",
     "Mirror",
     "MirrorContract",
     "MirrorProgress",
-    "Reading",
     "Snapshot",
     "mirrored_ledger",
-    "read_block",
 ]

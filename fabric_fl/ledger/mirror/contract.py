@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import nullcontext
 
+from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.mirror.database import Mirror, Snapshot
 from fabric_fl.ledger.mirror.records import decoded
@@ -12,8 +13,8 @@ from fabric_fl.ledger.mirror.score_board import score_board
 from fabric_fl.ledger.newer_tasks import read_listed
 from fabric_fl.ledger.status import ScoreBoard, TaskStatus
 from fabric_fl.ledger.transport import parsed
-from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
+from fl_chaincode.dispatching import dispatch
 from fl_chaincode.errors import FLError
 from fl_chaincode.record_types import KINDS
 from fl_chaincode.records import Head, Task
@@ -98,8 +99,8 @@ class MirrorContract:
             return self._run_on_snapshot(reading, name, args)
 
     def submit(self, name: str, /, *args: str) -> bytes:
-        """Raise `LedgerRefused`, because the local ledger copy is read-only."""
-        raise LedgerRefused("FL-FUNCTION-UNKNOWN", f"{name} cannot be submitted to a copy of the ledger")
+        """Raise an error, because the local ledger copy is read-only."""
+        raise FabricFLError(f"{name} cannot be submitted to a copy of the ledger")
 
     def _run_on_snapshot(self, reading: Snapshot, name: str, args: Sequence[str]) -> bytes:
         try:

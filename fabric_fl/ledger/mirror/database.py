@@ -224,7 +224,3 @@ def _index_metrics(connection: sqlite3.Connection, record: dict[str, Any]) -> No
         "INSERT OR REPLACE INTO metric VALUES (?, ?, ?, ?, ?)",
         [(record["task"], name, msp_id, record["round"], value) for name, value in record["metrics"].items()],
     )
-
-
-Reading = Snapshot
-"""The earlier name, which released programs use."""

@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
 
+from fabric_fl._util.text import format_bytes
 from fabric_fl.network.directory import shown
 from fabric_fl.network.doctor.finding import Finding
 
@@ -57,7 +58,7 @@ def check_disk_space(
         percent = 100 * (total - free) // total if total else 0
         if percent >= _FULL_PERCENT:
             finding = Finding(
-                f"the disk of {shown(place)} is {percent}% full: {free / 1e6:,.0f} MB are left",
+                f"the disk of {shown(place)} is {percent}% full: {format_bytes(free)} are left",
                 "Free some space, such as with `fabric-fl store free`: a full disk stops the ledger, and every job "
                 "that writes there.",
             )

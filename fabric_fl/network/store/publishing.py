@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.ledger.older_contracts import Unknown, is_too_old
+from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.plan import Plan
@@ -72,7 +72,7 @@ def publish_addresses(plan: Plan, home: Home, notify: Callable[[str], None]) -> 
                     ledger.publish_store(url, replaces=replaced)
                     notify(f"The members read {member.name}'s blobs from {url}.")
         except FabricFLError as error:
-            is_old = is_too_old(error, Unknown.FUNCTION)
+            is_old = isinstance(error, ContractTooOldError)
             if former or member.name in served or not is_old:
                 why = "the channel's contract is of an earlier release" if is_old else error.message
                 again = home.command("network", "up")

@@ -73,6 +73,3 @@ def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
         return False
     numbers = any(isinstance(column, Number) for column in schema.columns)
     return not schema.unscaled and (numbers or "privacy" in draft.spec)
-
-
-counted = count_data  # the name in earlier versions

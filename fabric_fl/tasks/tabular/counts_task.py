@@ -26,23 +26,12 @@ from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.learning.tabular.local_table import OwnTable, needs_log_error
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
-from fabric_fl.ledger.taskgroup import COUNTS, counted_task, counts_id
+from fabric_fl.ledger.taskgroup import COUNTS, counts_id
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import read_json, write_json
 
-__all__ = [
-    "KIND",
-    "CountingTrainer",
-    "CountsTrainer",
-    "counted_task",
-    "counting_id",
-    "counting_spec",
-    "describe_counts",
-    "totals_model",
-    "totals_of",
-]
+__all__ = ["CountsTrainer", "counting_spec", "describe_counts", "totals_model", "totals_of"]
 
-KIND, counting_id = COUNTS, counts_id  # the names that released programs import
 _F = KINDS[COUNTS].task["quantisation"]["f"]
 
 
@@ -223,6 +212,3 @@ def _counts_file(folder: Path, schema: Schema, version: int) -> Path:
     """Return the path of the file in which an organisation keeps the column histograms that it sent for a schema."""
     name = hashlib.sha256(DataSpec(schema).to_text().encode()).hexdigest()
     return folder / (f"{name}.json" if version == 1 else f"{name}-{version}.json")
-
-
-CountingTrainer = CountsTrainer  # the name in earlier versions

@@ -8,7 +8,7 @@ from typing import Any
 
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
-from fabric_fl.ledger.status import Contribution, ScoreBoard
+from fabric_fl.ledger.status import ScoreBoard
 from fabric_fl.reporting.contributions import Contributions, contributions
 from fabric_fl.reporting.pay import pay_rounds
 from fabric_fl.reporting.pay_sentences import explain
@@ -19,13 +19,14 @@ from fabric_fl.web.queries.records import find_record, require_json
 from fabric_fl.web.queries.settlement_cache import until_next_settlement
 from fl_chaincode.caller import Caller
 from fl_chaincode.records import Escrow, Settlement, Task
+from fl_chaincode.responses import Participation
 from fl_chaincode.state import key_range
 
 _EXPLAINED = 30
 """The most rounds for which a page explains the calculation of payments. The command line has no limit."""
 _DRAWN = 200
 """The newest settled rounds that a page reads for contributions, so that it stays fast in a long task."""
-_NO_PART = Contribution(0, 0, 0, 0, 0)
+_NO_PART = Participation(0, 0, 0, 0, 0)
 _UNPAID = Payment(0, 0)
 PAGE = 25
 """Settled rounds on a page."""

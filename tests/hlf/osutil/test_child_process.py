@@ -14,8 +14,8 @@ from hlf.osutil import child_process
 SLEEPER = "import time; print('here', flush=True); time.sleep(60)"
 STARTS_ONE = f"""
 import sys, time
-from hlf.osutil import companion
-process = companion.start([sys.executable, "-c", {SLEEPER!r}], output=open("said", "wb"))
+from hlf.osutil import child_process
+process = child_process.start([sys.executable, "-c", {SLEEPER!r}], output=open("said", "wb"))
 print(process.pid, flush=True)
 time.sleep(60)
 """

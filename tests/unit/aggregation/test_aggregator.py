@@ -16,7 +16,6 @@ import pytest
 from rounds_on_disk import make_round, with_bytes, with_update, write_update
 
 from fabric_fl.aggregation import (
-    REFUSALS,
     AggregationError,
     BlobError,
     ModelBlob,
@@ -26,12 +25,13 @@ from fabric_fl.aggregation import (
     block_reader,
     decode_update,
     leave_one_out_models,
-    model_size,
     read_model,
     read_state,
     state_size,
     write,
 )
+from fabric_fl.aggregation.codec import model_size
+from fabric_fl.aggregation.errors import REFUSALS
 from fl_chaincode.canonical import H, hash_json
 
 

@@ -22,9 +22,9 @@ from fabric_fl.aggregation import (
     digest,
     encode,
     read_model,
-    update_size,
     write,
 )
+from fabric_fl.aggregation.codec import update_size
 from fabric_fl.aggregation.files import fingerprint
 
 HEADER = UpdateHeader("breast-cancer", 3, "Org1MSP", "ab" * 32, 120, 24)

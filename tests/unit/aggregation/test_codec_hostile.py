@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from hostile_blobs import GOOD, HOSTILE, MASKED, MODEL, STATE, UPDATE, build, parts
 
-from fabric_fl.aggregation import REFUSALS, BlobError, decode, encode, read_model
+from fabric_fl.aggregation import BlobError, decode, encode, read_model
+from fabric_fl.aggregation.errors import REFUSALS
 
 
 def test_base_blobs_of_the_hostile_cases_are_valid():

@@ -8,7 +8,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fabric_fl.aggregation import AggregationError, NotFiniteError, Tensors, quantise
+from fabric_fl.aggregation import AggregationError, Tensors, quantise
+from fabric_fl.aggregation.errors import NotFiniteError
 from fabric_fl.aggregation.quantisation import check_capacity, dequantise, max_magnitude
 from fabric_fl.aggregation.weighted_sum import Adder
 

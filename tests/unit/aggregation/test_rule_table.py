@@ -9,8 +9,9 @@ import pytest
 from rounds_on_disk import make_round, write_update
 
 from fabric_fl.aggregation import Tensors, aggregate, read_model, robust_rule
+from fabric_fl.aggregation.millionths import millionths
 from fabric_fl.aggregation.rule_table import NAMED_RULES
-from fabric_fl.scoring import millionths, shapley_round
+from fabric_fl.scoring.shapley import shapley_round
 from fl_chaincode.specification import KRUM_EXCLUDED, ROBUST
 
 OPTIONS = {"norm": "1.5", "byzantine": 1}

@@ -17,8 +17,6 @@ from soaking import times
 
 from fabric_fl.aggregation import (
     AggregationError,
-    FedAvg,
-    FedAvgM,
     aggregate,
     decode_model,
     decode_update,
@@ -26,6 +24,7 @@ from fabric_fl.aggregation import (
     server_step,
 )
 from fabric_fl.aggregation.aggregator import leave_one_out_models
+from fabric_fl.aggregation.server_optimizers import FedAvg, FedAvgM
 from fl_chaincode.specification import STEPS
 
 ADAPTIVE = {"epsilon": "0.001", "initial_preconditioner_value": "0.000001"}

@@ -20,11 +20,11 @@ from fabric_fl.aggregation import (
     AggregationWorker,
     ModelBlob,
     Tensors,
-    WorkerError,
     aggregate,
     leave_one_out_models,
     write,
 )
+from fabric_fl.aggregation.errors import WorkerError
 
 
 @pytest.fixture(scope="module")

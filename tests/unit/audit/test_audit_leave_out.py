@@ -14,7 +14,7 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium
 from specifications import specification
 
-from fabric_fl.audit import RebuiltRound, rebuild_without
+from fabric_fl.audit.leave_out import RebuiltRound, rebuild_without
 from fabric_fl.blobs import BlobReader, BlobStore, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger import FLLedger

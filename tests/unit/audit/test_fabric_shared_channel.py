@@ -20,8 +20,8 @@ from soaking import times
 from fabric_fl.audit.chain import Chain
 from fabric_fl.audit.rebuilt_state import SnapshotState
 from fabric_fl.cli import main
-from fl_chaincode import dispatch
 from fl_chaincode.caller import Caller
+from fl_chaincode.dispatching import dispatch
 from hlf.authority import subject_name
 from hlf.certificates import certificate_pem
 from hlf.channel.lifecycle_tx import ChaincodeDefinition

@@ -25,9 +25,9 @@ from fabric_fl.blobs import (
     BlobStoreError,
     BlobUnavailableError,
     BlobUnreachableError,
-    StoredBlob,
-    StoreFullError,
 )
+from fabric_fl.blobs.errors import StoreFullError
+from fabric_fl.blobs.store import StoredBlob
 
 DATA = bytes(range(256)) * 5000
 DIGEST = hashlib.sha256(DATA).hexdigest()

@@ -6,9 +6,6 @@ import shlex
 import pytest
 from specifications import specification
 
-from fabric_fl.ledger import FLLedger, LedgerRefused
-from fl_chaincode.caller import Caller
-
 MISTAKE = ("tokens", "issue", "Org2MSP", 90_000, "--request-id", "grant")
 CLOSE = ("consortium", "vote", "close")
 
@@ -127,23 +124,3 @@ def test_todo_names_the_creator_of_a_task_that_it_asks_you_to_join(call, chain, 
     chain.client(creator).create_task(specification(id="digits", start="joined"))
 
     assert f"  digits waits for Hospital 1 (Org1MSP) to join. Its creator is {ending}" in call("todo").stdout
-
-
-@pytest.mark.parametrize(
-    ("code", "vote"),
-    [
-        ("FL-FUNCTION-UNKNOWN", lambda ledger: ledger.retract_issue("grant")),
-        ("FL-FUNCTION-UNKNOWN", lambda ledger: ledger.oppose_issue("grant")),
-        ("FL-ARGUMENT-INVALID", lambda ledger: ledger.vote_to_close()),
-    ],
-)
-def test_an_older_contract_is_named_as_the_cause(chain, clients, code, vote):
-    class Older:
-        def evaluate(self, name, *arguments):
-            return chain.evaluate(Caller("Org1MSP"), name, *arguments)
-
-        def submit(self, *_):
-            raise LedgerRefused(code, "unknown")
-
-    with pytest.raises(LedgerRefused, match="The contract is older than this program"):
-        vote(FLLedger(Older()))

@@ -33,9 +33,6 @@ GROUPS = {path: command for path, command in COMMANDS.items() if isinstance(comm
         ("model latest", "models latest"),
         ("token balances", "tokens balance"),
         ("organisations list", "participant list"),
-        ("approval refuse", "approval decline"),
-        ("approval take-back", "approval withdraw"),
-        ("consortium refuse", "consortium decline"),
     ],
 )
 def test_another_spelling_is_the_same_command(guess, command):
@@ -51,7 +48,7 @@ def test_another_spelling_is_the_same_command(guess, command):
         ("tsak", " Did you mean `fabric-fl task`?"),
         ("task craete", " Did you mean `fabric-fl task create`?"),
         ("transfer", " Did you mean `fabric-fl tokens transfer`?"),
-        ("approval takeback", " Did you mean `fabric-fl approval withdraw`?"),
+        ("approval withdrw", " Did you mean `fabric-fl approval withdraw`?"),
         ("zzz", ""),
     ],
 )
@@ -71,12 +68,8 @@ def test_a_group_shows_whole_summaries(path):
     assert "..." not in result.stdout.partition("\nOptions:")[2]
 
 
-def test_each_hidden_command_is_mentioned_in_a_visible_commands_help():
-    aliases = {f"{path} {alias}" for path, group in GROUPS.items() for alias in group.aliases}
-    hidden = {path for path, command in COMMANDS.items() if command.hidden} - aliases
-    helps = " ".join(command.help for command in COMMANDS.values() if not command.hidden)
-
-    assert {path for path in hidden if f"`{path}" not in helps} == {"participant todo"}  # `todo` says all of that
+def test_no_command_is_hidden():
+    assert [path for path, command in COMMANDS.items() if command.hidden] == []
 
 
 def test_every_command_with_a_format_takes_json():

@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import main
-from fabric_fl.network import Consortium, Plan
+from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import save
+from fabric_fl.network.plan import Plan, save
 
 FOUNDER = ("--host", "localhost", "--name", "St Mary")
 

@@ -8,10 +8,10 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import main
-from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.data import DataSpec
 from fabric_fl.data.linked_schema import CrossingFileError
 from fabric_fl.data.mapping.infer_linked_schema import draft_part
+from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 
 BANK = """\
 from: Bank

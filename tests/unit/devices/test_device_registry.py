@@ -7,8 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from fabric_fl.devices import Device, DeviceError, LastRound, Register
+from fabric_fl.devices import Device, LastRound
 from fabric_fl.devices import registry as module
+from fabric_fl.devices.errors import DeviceError
+from fabric_fl.devices.registry import Register
 
 
 def test_a_device_is_known_by_its_secret_until_another_process_removes_it(tmp_path: Path) -> None:

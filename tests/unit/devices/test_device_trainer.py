@@ -11,7 +11,8 @@ import pytest
 from plants import NETWORK, SEED, TASK, Plant, steps
 
 from fabric_fl.aggregation import quantise
-from fabric_fl.devices import DeviceError, DeviceTrainer
+from fabric_fl.devices import DeviceTrainer
+from fabric_fl.devices.errors import DeviceError
 from fabric_fl.learning import DataError, ModelError, NumpyTrainer, TrainingTask
 from fl_device.client import Device
 from fl_device.errors import DeviceError as Refusal
@@ -121,7 +122,7 @@ def test_a_repeated_call_gives_the_same_bits_and_no_update_is_on_any_disk(plant:
 
 
 def test_round_repeated_without_one_device_reveals_nothing_about_it(plant: Plant) -> None:
-    from fabric_fl.devices import Register
+    from fabric_fl.devices.registry import Register
 
     trainer = plant.start(least=3)
     gather(trainer, [plant.machine(name) for name in plant.names])
@@ -148,7 +149,7 @@ def test_another_task_asks_again_once_enough_devices_have_other_data(plant: Plan
 
 
 def test_a_removed_device_stays_out(plant: Plant) -> None:
-    from fabric_fl.devices import Register
+    from fabric_fl.devices.registry import Register
 
     trainer = plant.start(least=3)
     for name in plant.names:

@@ -10,7 +10,7 @@ from lone_organisation import DATA, add_one, lone_participant
 
 import fabric_fl as fl
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.memory import MemoryContract
 from fabric_fl.models import CommittedModels
 from fabric_fl.reporting.retraction import warnings_about
@@ -110,24 +110,3 @@ def test_a_task_that_continues_an_old_one_gets_its_warning(channel):
     (warning,) = warnings_about(channel.me.ledger, "later")
 
     assert f"models 1 to {ROUNDS} of long" in warning
-
-
-def test_an_older_contract_gives_the_same_answers_after_one_rejection_of_each_query(channel):
-    newest, rejected = channel.me.ledger, []
-
-    def evaluate(name, *arguments):
-        if name == "tasks:Status" and len(arguments) > 1:
-            rejected.append(name)
-            raise LedgerRefused("FL-ARGUMENT-COUNT", "tasks:Status takes task; 2 were given")
-        if name == "records:Page" and "containing" in json.loads(arguments[0]):
-            rejected.append(name)
-            raise LedgerRefused("FL-JSON-FIELD", "query has the unknown field containing")
-        return newest._contract.evaluate(name, *arguments)
-
-    older = FLLedger(SimpleNamespace(evaluate=evaluate))
-
-    for name in ("long", "two"):
-        assert older.unmarked().status(name).head == newest.head(name)
-        assert warnings_about(older, name) == warnings_about(newest, name)
-        assert next_name(older, name) == f"{name}-2"
-    assert rejected == ["tasks:Status", "records:Page"]

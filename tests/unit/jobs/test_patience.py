@@ -11,8 +11,9 @@ import pytest
 from clock import Clock
 from waiting import wait_for
 
-from fabric_fl.blobs import BlobStore, Progress
+from fabric_fl.blobs import BlobStore
 from fabric_fl.blobs.notes import note_name
+from fabric_fl.blobs.progress import Progress
 from fabric_fl.jobs import signs_of_life
 from fabric_fl.jobs.failed_attempts import FailedAttempts
 from fabric_fl.jobs.patience import Patience

@@ -51,17 +51,6 @@ def test_a_fit_that_ignores_the_steps_is_warned_once(tmp_path, caplog, read, war
     assert caplog.text.count("asks for 5 steps in a round") == warnings
 
 
-def test_the_creator_is_warned_if_an_older_job_would_train_epochs_instead_of_stopping(tmp_path, caplog):
-    cases = {"masked": (describe_mlp([2, 1]), True), "guarded": (describe_mlp([2, 1]), None)}
-    notices, warned = [], []
-    with network_in_memory(tmp_path, notices) as network:
-        for task, (model, masking) in (cases | {"own": (fl.weights_of(WEIGHTS), True)}).items():
-            network["North"].create_task(task, model, training={"steps": 2}, masking=masking)
-            warned.append(caplog.text.count("ignores `steps`"))
-
-    assert warned == [1, 1, 1]
-
-
 @pytest.mark.parametrize("masking", [None, True])
 def test_scaffold_with_fixed_steps_follows_the_paper_although_the_sizes_differ(network, masking):
     draw, steps, rate = np.random.default_rng(0), 7, 0.05

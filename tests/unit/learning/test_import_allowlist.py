@@ -13,7 +13,8 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.cli.support.allow_option import with_allow
 from fabric_fl.coordinator import read_task_file
 from fabric_fl.data import DataSpec, read_schema
-from fabric_fl.learning import LearningUnavailableError, ModelError, TrainingTask
+from fabric_fl.learning import ModelError, TrainingTask
+from fabric_fl.learning.errors import LearningUnavailableError
 from fabric_fl.learning.import_allowlist import allowed_factories, allowing
 from fabric_fl.learning.models.prediction import predict
 from fabric_fl.learning.torch.module_spec import Probe, Recipe

@@ -6,10 +6,10 @@ import numpy as np
 import pytest
 
 from fabric_fl.aggregation import ModelBlob, Tensors, write
-from fabric_fl.coordinator import TaskFileError, read_task_file
 from fabric_fl.learning.keras.convert import as_keras_2, as_keras_3
 from fabric_fl.learning.models.defaults import describe_image_model
 from fabric_fl.learning.models.layer_allowlist import check_architecture
+from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 
 FLOAT32 = {"module": "keras", "class_name": "DTypePolicy", "config": {"name": "float32"}, "registered_name": None}
 

@@ -9,7 +9,7 @@ import pytest
 
 import fabric_fl.learning
 from fabric_fl.aggregation import ModelBlob, Tensors, UpdateHeader
-from fabric_fl.blobs import StoredBlob
+from fabric_fl.blobs.store import StoredBlob
 from fabric_fl.learning import (
     DataError,
     ModelError,

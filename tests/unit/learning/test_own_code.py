@@ -14,9 +14,9 @@ from own_tasks import OwnTask
 
 import fabric_fl as fl
 from fabric_fl.aggregation import digest, encode
-from fabric_fl.learning import DataError, ModelError, TrainerError, TrainingError
+from fabric_fl.learning import DataError, ModelError, TrainingError
 from fabric_fl.learning.datasets.holdout import HoldoutFraction
-from fabric_fl.learning.errors import OptionError
+from fabric_fl.learning.errors import OptionError, TrainerError
 from fabric_fl.learning.nested_arrays.tree import with_arrays
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.trainer_checks import require_change

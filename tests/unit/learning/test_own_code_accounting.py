@@ -9,7 +9,8 @@ from own_tasks import OwnTask
 
 import fabric_fl as fl
 from fabric_fl.aggregation import Tensors
-from fabric_fl.learning import DataError, ModelError, TrainerError
+from fabric_fl.learning import DataError, ModelError
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.quantisation_check import require_representable
 
 ONE = {"examples": 5}

@@ -9,7 +9,8 @@ import pytest
 from logged import warning_texts
 
 from fabric_fl.aggregation import BlobError, ModelBlob, Tensors
-from fabric_fl.learning import DataError, TrainerError, TrainingTask, TrainResult
+from fabric_fl.learning import DataError, TrainingTask, TrainResult
+from fabric_fl.learning.errors import TrainerError
 from fabric_fl.learning.trainer_checks import (
     check_trainer_outputs,
     evaluate_and_validate,

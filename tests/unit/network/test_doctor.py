@@ -17,13 +17,14 @@ from specifications import specification
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.lock import job_lock
-from fabric_fl.network import Address, Consortium, Plan
+from fabric_fl.network import Consortium
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, programs, stores
 from fabric_fl.network.doctor.run_checks import check_ports
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.metrics import channel_metrics
-from fabric_fl.network.plan import resolve_ports, save
+from fabric_fl.network.plan import Plan, resolve_ports, save
 from hlf.authority import CertificateAuthority
 from hlf.clientfiles import write_participant_file
 from hlf.profile import ParticipantFile

@@ -6,14 +6,16 @@ from dataclasses import replace
 
 import pytest
 
-from fabric_fl.network import Address, Consortium, NetworkChangedError, Plan
+from fabric_fl.network import Consortium
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
+from fabric_fl.network.errors import NetworkChangedError
 from fabric_fl.network.fabric import peerconfig, proxy
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.placement import write_placements
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import load, resolve_ports, save
+from fabric_fl.network.plan import Plan, load, resolve_ports, save
 from fabric_fl.network.store.served import address_of, assign_store, decide_stores, served_stores, store_notices
 from hlf.osutil.ports import free_ports
 from hlf.osutil.tunnel import Route

@@ -13,7 +13,7 @@ from fabric_protos.common import configuration_pb2, policies_pb2
 from fabric_protos.msp.msp_principal_pb2 import MSPRole
 from raft_channels import ROOTS, channel_with, new_orderer, with_key_of
 
-from fabric_fl.network import Address
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.configupdate import with_change
 from fabric_fl.network.fabric.consenters import Consenter, consenters_of, fault_tolerance, next_step
 from fabric_fl.network.membership.orderer_motion import OrdererMotion, newest_motions

@@ -7,7 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from fabric_fl.network import Address, Consortium, ConsortiumError, load_consortium
+from fabric_fl.network import Consortium, load_consortium
+from fabric_fl.network.consortium import Address
+from fabric_fl.network.errors import ConsortiumError
 
 ROOT = Path(__file__).parents[3]
 GOOD = """\

@@ -15,7 +15,8 @@ import yaml
 from docker_programs import put_on_path
 
 from fabric_fl import __version__, network
-from fabric_fl.network import Consortium, DockerError, EngineError, NoNetworkError, NotReadyError, Plan, Versions
+from fabric_fl.network import Consortium
+from fabric_fl.network.consortium import Versions
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import Docker
 from fabric_fl.network.docker.compose import Compose
@@ -23,9 +24,10 @@ from fabric_fl.network.docker.composefile import project, render
 from fabric_fl.network.doctor import examine
 from fabric_fl.network.doctor.run_checks import check_processes
 from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
+from fabric_fl.network.errors import DockerError, EngineError, NetworkChangedError, NoNetworkError, NotReadyError
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.plan import load, resolve_ports, save
+from fabric_fl.network.plan import Plan, load, resolve_ports, save
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.store.store_profile import write_store_profiles
 from fabric_fl.network.supervision import Supervisor
@@ -453,7 +455,7 @@ def test_a_request_for_docker_does_not_start_an_earlier_devnet(home, docker, tmp
     for name, value in (clients(tmp_path / "fabric") | {"ENGINE": ""}).items():
         monkeypatch.setenv(name, value)
 
-    with pytest.raises(network.NetworkChangedError, match="engine was devnet, now fabric") as refused:
+    with pytest.raises(NetworkChangedError, match="engine was devnet, now fabric") as refused:
         network.up(earlier.consortium, home=home.root)
     assert "`FABRIC_RUNTIME=docker fabric-fl network up" in refused.value.remedy
 
@@ -545,7 +547,7 @@ def test_docker_in_place_of_a_native_network_is_another_network(home):
     asked = Plan("fabric", Consortium.default(2))
     save(home, asked, resolve_ports(home, asked))
 
-    with pytest.raises(network.NetworkChangedError, match="runtime was native, now docker"):
+    with pytest.raises(NetworkChangedError, match="runtime was native, now docker"):
         resolve_ports(home, replace(asked, runtime="docker"))
 
 

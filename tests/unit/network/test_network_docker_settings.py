@@ -15,11 +15,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from fabric_fl.network import Address, Batch, Consortium, Plan, Versions
+from fabric_fl.network import Batch, Consortium
+from fabric_fl.network.consortium import Address, Versions
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker import composefile
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.engine import FabricEngine
+from fabric_fl.network.plan import Plan
 from fabric_fl.network.supervision import render
 from fl_chaincode.release import rules_digest
 

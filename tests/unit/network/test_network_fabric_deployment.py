@@ -8,15 +8,16 @@ import pytest
 from peer_program import Peers
 from raft_channels import block_with, channel_with, new_orderer
 
-from fabric_fl.network import Consortium, NotReadyError, Plan
+from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
+from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.deployment import Deployment, package_of
 from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.plan import save
+from fabric_fl.network.plan import Plan, save
 from fabric_fl.network.program import program_environment
 
 

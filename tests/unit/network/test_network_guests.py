@@ -12,8 +12,10 @@ from fabric_protos.msp import msp_config_pb2
 from signed_chains import SignedChain
 
 from fabric_fl.ledger.receipts import members_with_peers
-from fabric_fl.network import Consortium, ConsortiumError, Guest
+from fabric_fl.network import Consortium
+from fabric_fl.network.consortium import Guest
 from fabric_fl.network.consortiumfile import read_consortium
+from fabric_fl.network.errors import ConsortiumError
 from fabric_fl.network.fabric import configupdate
 from fabric_fl.network.membership.consortium_writer import render_consortium, with_member, with_store, without_member
 from fabric_fl.network.membership.invitation import Request

@@ -5,6 +5,7 @@ import io
 import json
 import os
 import random
+import re
 import subprocess
 import tarfile
 import threading
@@ -102,7 +103,7 @@ def test_installed_programs_are_found_without_any_variable(mirror):
     done = call()
 
     assert done.exit_code == 0
-    assert f"{FABRIC}: 0 of 0 MB" in done.stderr
+    assert re.search(rf"{FABRIC}: ([0-9.]+ kB) of \1", done.stderr)
     assert f"SHA-256 {digest(mirror.folder / CA)}" in done.stdout
     assert done.stdout.count("so nothing vouches for it") == 2
     folder = mirror.cache / "3.1.5-ca-1.5.21"

@@ -10,7 +10,8 @@ from dataclasses import replace
 
 import pytest
 
-from fabric_fl.network import Address, Consortium, Organisation
+from fabric_fl.network import Consortium
+from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.consortiumfile import read_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError
 from fabric_fl.network.membership.address_check import newcomer_addresses, reject_private_addresses

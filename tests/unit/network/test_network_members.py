@@ -11,7 +11,7 @@ from pilot import Pilot
 
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
-from fabric_fl.network import Address, Organisation
+from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.consortiumfile import load_consortium
 from fabric_fl.network.errors import ConsortiumError, InvitationError, NoNetworkError
 from fabric_fl.network.membership import address_check

@@ -10,28 +10,14 @@ from dataclasses import replace
 
 import pytest
 
-from fabric_fl.network import (
-    Address,
-    Batch,
-    Consortium,
-    ConsortiumError,
-    EngineError,
-    ExternalChaincode,
-    NetworkChangedError,
-    NetworkError,
-    NoNetworkError,
-    Plan,
-    PortTakenError,
-    devnet,
-    down,
-    status,
-    up,
-)
+from fabric_fl.network import Batch, Consortium, ExternalChaincode, NetworkError, devnet, down, status, up
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.devnet import Definition, DevnetEngine, render
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, choose_engine
+from fabric_fl.network.errors import ConsortiumError, EngineError, NetworkChangedError, NoNetworkError, PortTakenError
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import load, resolve_ports, save
+from fabric_fl.network.plan import Plan, load, resolve_ports, save
 from hlf.devnet.config import DevnetConfig
 from hlf.osutil.ports import is_free
 from hlf.profile import ParticipantFile

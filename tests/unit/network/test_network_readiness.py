@@ -6,11 +6,12 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from fabric_fl.network import Consortium, Plan, readiness
+from fabric_fl.network import Consortium, readiness
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.tools import ToolError
+from fabric_fl.network.plan import Plan
 from hlf.gateway import EndorseError, EvaluateError
 
 DENIED = "Error: received bad response, status 500: access denied for [GetChainInfo][fl]"

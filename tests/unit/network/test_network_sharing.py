@@ -12,9 +12,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from fabric_protos.common import common_pb2, configtx_pb2
 from signed_chains import policy_of
 
-from fabric_fl.network import Consortium, ConsortiumError, ExchangeError, NetworkChangedError, up
+from fabric_fl.network import Consortium, ExchangeError, up
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
+from fabric_fl.network.errors import ConsortiumError, NetworkChangedError
 from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.enrolment import enrolments
 from fabric_fl.network.fabric.layout import Layout

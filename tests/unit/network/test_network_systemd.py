@@ -11,12 +11,12 @@ import pytest
 from click.testing import CliRunner
 from supervisor.datatypes import dict_of_key_value_pairs
 
-from fabric_fl import network
 from fabric_fl.cli import main
-from fabric_fl.network import Consortium, NetworkError, Plan, orphans, supervision
+from fabric_fl.network import Consortium, NetworkError, orphans, supervision
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.service import check_unit, network_is_down
-from fabric_fl.network.plan import resolve_ports, save
+from fabric_fl.network.errors import NoNetworkError
+from fabric_fl.network.plan import Plan, resolve_ports, save
 from fabric_fl.network.site import installation
 from fabric_fl.network.site.programs import ServiceSettings
 from fabric_fl.network.site.starting import start_service
@@ -65,9 +65,9 @@ def test_the_unit_runs_as_the_directorys_owner_and_escapes_what_systemd_would_re
 
 
 def test_write_unit_rejects_missing_unstarted_and_in_memory_networks(tmp_path):
-    with pytest.raises(network.NoNetworkError, match="there is no network"):
+    with pytest.raises(NoNetworkError, match="there is no network"):
         write_unit(tmp_path / "none")
-    with pytest.raises(network.NoNetworkError, match="not been started"):
+    with pytest.raises(NoNetworkError, match="not been started"):
         write_unit(planned(tmp_path / "planned").root)
     with pytest.raises(NetworkError, match="in memory"):
         write_unit(planned(tmp_path / "memory", memory=True).root)

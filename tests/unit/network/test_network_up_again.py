@@ -6,11 +6,12 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import main
-from fabric_fl.network import Consortium, NetworkChangedError, NetworkError, Plan, lifecycle
+from fabric_fl.network import Consortium, NetworkError, lifecycle
 from fabric_fl.network.directory import Home
+from fabric_fl.network.errors import NetworkChangedError
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import load, resolve_ports, save, save_without
+from fabric_fl.network.plan import Plan, load, resolve_ports, save, save_without
 from fl_chaincode.release import rules_digest
 
 COMPANY = Plan("fabric", Consortium.default(3), here=("org2",))

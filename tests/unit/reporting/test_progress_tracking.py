@@ -46,7 +46,7 @@ def test_prometheus_reads_rounds_and_how_long_they_took(tmp_path):
         for family in text_string_to_metric_families(answer.text)
         for sample in family.samples
     }
-    assert samples["fabric_fl_rounds", "committed", TASK] == samples["fabric_fl_rounds_total", "committed", TASK] == 2
+    assert samples["fabric_fl_rounds", "committed", TASK] == 2
     assert "# TYPE fabric_fl_rounds gauge" in answer.text  # a round leaves a state for the next
     assert samples["fabric_fl_models", TASK] == 2
     assert samples["fabric_fl_round_seconds_count", TASK] == 2

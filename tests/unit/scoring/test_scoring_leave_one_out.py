@@ -10,7 +10,8 @@ from hypothesis import strategies as st
 from rounds_on_disk import make_round
 
 from fabric_fl.aggregation import AggregationWorker, aggregate, read_model
-from fabric_fl.scoring import CAP, Scores, leave_one_out, millionths, score_round
+from fabric_fl.aggregation.millionths import CAP, millionths
+from fabric_fl.scoring import Scores, leave_one_out, score_round
 
 
 def test_a_score_is_how_much_worse_the_model_is_without_the_update():

@@ -12,8 +12,10 @@ from masked_rounds import MaskedRound, members
 from rounds_on_disk import make_round, write_update
 
 from fabric_fl.aggregation import Tensors, aggregate, read_model
+from fabric_fl.aggregation.millionths import millionths
 from fabric_fl.errors import FabricFLError
-from fabric_fl.scoring import millionths, shapley, shapley_round
+from fabric_fl.scoring import shapley
+from fabric_fl.scoring.shapley import shapley_round
 
 
 @st.composite

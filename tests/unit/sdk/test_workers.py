@@ -22,7 +22,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from fabric_fl.aggregation import WorkerError
+from fabric_fl.aggregation.errors import WorkerError
 from fabric_fl.learning import DataError
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.worker_settings import Settings

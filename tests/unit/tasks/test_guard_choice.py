@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -10,7 +11,8 @@ from network_in_memory import network_in_memory
 from fabric_fl import FabricFLError, weights_of
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.learning import describe_mlp
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import LedgerRefused, client
+from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.notices import WarningError
 from fabric_fl.reporting.series_names import newest_of
 from fabric_fl.tasks.arguments import draft_of
@@ -18,7 +20,6 @@ from fabric_fl.tasks.notices import APP_DIGEST
 from fabric_fl.tasks.replace import replace_task
 from fabric_fl.tasks.resolve import resolve
 from fabric_fl.tasks.taskfile import read_task_file
-from fl_chaincode.training import spec_parser
 
 MODEL = weights_of([np.float32([3, 4])])
 ZEROS = weights_of([np.zeros(2, np.float32)])
@@ -135,34 +136,41 @@ def test_a_script_that_draws_new_weights_finds_its_task_again(north, guard):
     assert list(first.guard.first) == FIVE
 
 
-def test_an_older_contract_gets_the_task_without_the_guard_and_the_call_can_be_repeated_after_its_upgrade(
-    north, caplog
-):
-    class Older:
-        evaluate = north.ledger._contract.evaluate
-
-        def submit(self, name, *arguments):
-            if '"guard"' in arguments[0]:
-                raise LedgerRefused("FL-JSON-FIELD", "task has the unknown field guard")
-            return north.ledger._contract.submit(name, *arguments)
-
-    created = FLLedger(Older()).create_task(resolve(north.ledger, drafted(id="old")).spec)
+def test_a_stored_task_without_the_guard_is_found_by_the_same_call(north):
+    spec = resolve(north.ledger, drafted(id="old")).spec
+    created = north.ledger.create_task({name: value for name, value in spec.items() if name != "guard"})
 
     assert (created.guard, created.aggregation.heaviest) == (None, 3)
-    assert "the contract is older than this program and has no guard" in caplog.text
     assert north.create_task("old", MODEL) == created
 
 
+def test_a_contract_without_the_newest_guard_gets_no_weaker_task(north, monkeypatch):
+    contract = north.ledger._contract
+
+    def submit(name, *arguments):
+        if '"guard"' in arguments[0]:
+            raise LedgerRefused("FL-JSON-FIELD", "task has the unknown field guard")
+        return contract.submit(name, *arguments)
+
+    monkeypatch.setattr(north.ledger, "_contract", SimpleNamespace(evaluate=contract.evaluate, submit=submit))
+
+    with pytest.raises(ContractTooOldError, match="unknown field guard") as refusal:
+        north.create_task("refused", MODEL)
+
+    assert "fabric-fl network upgrade" in refusal.value.remedy
+    assert north.ledger.find_task("refused") is None
+
+
 @pytest.mark.parametrize(("name", "fields"), [("default", {}), ("asked", {"guard": True, "training": {"steps": 5}})])
-def test_a_contract_with_only_version_1_gets_that_and_the_call_can_be_repeated_after_its_upgrade(
-    north, caplog, monkeypatch, name, fields
-):
-    with monkeypatch.context() as older:
-        older.setattr(spec_parser, "GUARD_RULE", 1)
+def test_a_stored_task_with_version_1_is_found_by_the_same_call(north, monkeypatch, name, fields):
+    def with_first_guard(spec, _existing):
+        return {**spec, "guard": {name: value for name, value in spec["guard"].items() if name != "steps"} | {"v": 1}}
+
+    with monkeypatch.context() as earlier_release:
+        earlier_release.setattr(client, "with_newest_versions", with_first_guard)
         created = north.create_task(name, MODEL, **fields)
 
     assert (created.guard.v, created.guard.steps) == (1, None)
-    assert "the contract is older than this program and has only version 1 of the guard" in caplog.text
     assert north.create_task(name, MODEL, **fields) == created
     assert north.create_task(f"after-{name}", {"from": name}).guard.v == 2
 

@@ -1,7 +1,6 @@
 """Large running statistics get their own scale, and the trained weights keep theirs."""
 
 import ast
-import json
 import re
 
 import numpy as np
@@ -12,9 +11,8 @@ from own_tasks import OwnTask
 import fabric_fl as fl
 from fabric_fl.aggregation import Layout
 from fabric_fl.aggregation.statistic_scales import StatisticScales
-from fabric_fl.ledger import FLLedger, LedgerRefused
+from fabric_fl.ledger import LedgerRefused
 from fabric_fl.tasks import taskfile
-from fabric_fl.tasks.arguments import draft_of
 
 USUAL = {"f": 24, "bound": 2**30}
 SIZES = dict(zip(NAMES, (20, 30, 50), strict=True))
@@ -121,27 +119,6 @@ def test_a_repeated_call_matches_a_task_that_was_created_without_scales(tmp_path
         assert network["North"].create_task("u", model, **fields).quantisation != first.quantisation
         with pytest.raises(LedgerRefused, match="exists with other fields"):
             network["North"].create_task("t", model, quantisation=USUAL | {"statistics": 10})
-
-
-def test_an_older_contract_gets_the_task_without_scales(tmp_path, caplog):
-    class Older:
-        def evaluate(self, *arguments):
-            return contract.evaluate(*arguments)
-
-        def submit(self, name, *arguments):
-            if "statistics" in json.loads(arguments[0])["quantisation"]:
-                raise LedgerRefused("FL-JSON-FIELD", "task.quantisation has the unknown field statistics")
-            return contract.submit(name, *arguments)
-
-    draft = draft_of(
-        fl.weights_of(pretrained(), statistics=["running_*"]), {"id": "t", "trainers": ["Org1MSP"], "guard": True}
-    )
-    with network_in_memory(tmp_path, [], names=["North"]) as network:
-        contract = network["North"].ledger._contract
-        created = FLLedger(Older()).create_task(draft.spec)
-
-    assert (created.quantisation.to_json(), created.guard is None) == (USUAL, False)
-    assert "has no scale for this model's large running statistics" in caplog.text
 
 
 @pytest.mark.parametrize(("small", "is_warned"), [(1e-4, True), (0, False), (0.2, False)])

@@ -10,14 +10,16 @@ from click.testing import CliRunner
 from fabric_fl.aggregation import decode_model, write
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli import main
-from fabric_fl.coordinator import TaskFileError, counted, create_task, read_task_file, replace_task
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.notices import WarningError
-from fabric_fl.tasks.replace import count_for_replacement
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.replace import count_for_replacement, replace_task
 from fabric_fl.tasks.resolve import resolve
+from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.tasks.taskfields import FIELDS, TaskField, with_defaults
+from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 from fl_chaincode.canonical import encode
 from fl_chaincode.training.spec_parser import specification
 
@@ -418,7 +420,7 @@ def test_initial_counts_of_another_schema_are_rejected(hospitals, tmp_path):
 
     def count():
         draft = resolve(hospitals[0], read_task_file(tmp_path / "heart.yaml"))
-        return counted(hospitals[0], store, BlobReader(store, {}), draft)
+        return count_data(hospitals[0], store, BlobReader(store, {}), draft)
 
     assert count() is None
     assert count() is None
@@ -443,7 +445,7 @@ def test_initial_counts_are_skipped_if_the_schema_gives_every_numbers_usual_rang
     (tmp_path / "heart.yaml").write_text(FEW_LINES + more)
     draft = resolve(hospitals[0], read_task_file(tmp_path / "heart.yaml"))
     store = BlobStore(tmp_path / "blobs")
-    ready = counted(hospitals[0], store, BlobReader(store, {}), draft)
+    ready = count_data(hospitals[0], store, BlobReader(store, {}), draft)
     assert ready == (None if counts else draft)
     assert [task.id for task in hospitals[0].tasks()] == [f"heart-data{'-2' * ('logistic' in more)}"] * counts
 

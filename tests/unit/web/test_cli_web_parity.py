@@ -20,7 +20,8 @@ from studytask import ARRESTS, Study
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli import main, paper, report, results, scores, task
 from fabric_fl.cli.support.session import Session
-from fabric_fl.coordinator import counted, read_task_file
+from fabric_fl.tasks.tabular.counts_creation import count_data
+from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.workspace import actions
 from fl_chaincode import memory
 from hlf.devnet.identity import Organization
@@ -197,7 +198,7 @@ def test_commands_and_pages_agree_on_a_question_cancelled_before_its_counts(tmp_
     ledgers[ME].init_consortium()
     for msp_id, ledger in ledgers.items():
         ledger.register(msp_id)
-    counted(ledgers[ME], stores[ME], BlobReader(stores[ME], dict(stores)), read_task_file(study.task_file))
+    count_data(ledgers[ME], stores[ME], BlobReader(stores[ME], dict(stores)), read_task_file(study.task_file))
     actions.cancel(ledgers[ME], "release")
     views = views_of(study.consortium)
 

@@ -7,8 +7,8 @@ import pytest
 from contract.contract_scenario import ORG1
 from served_pages import ATTRIBUTES, ServedPages
 
-from fabric_fl.devices import Register
 from fabric_fl.devices import registry as module
+from fabric_fl.devices.registry import Register
 from hlf.devnet.identity import Organization
 
 

@@ -14,7 +14,7 @@ from unit.web.test_web_secrets import CELL, TABLE, take_part
 from visitors import Visitor
 
 from fabric_fl.blobs import BlobStore
-from fabric_fl.network import Address, Organisation
+from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization

@@ -82,7 +82,7 @@ def test_delete_broken_removes_abandoned_transfers_and_keeps_active_ones(tmp_pat
 
 
 def test_oversized_table_is_rejected_during_the_transfer(tmp_path):
-    files = TableStore(Workspace(tmp_path), max_bytes=1 << 20)
+    files = TableStore(Workspace(tmp_path), max_bytes=1_000_000)
 
     with pytest.raises(FileRefused, match="more than 1 MB") as refused:
         bring(files, bytes(500_000), bytes(500_000), bytes(500_000), lambda: pytest.fail("it was read on"))

@@ -62,6 +62,3 @@ class FileStyle:
 
 GERMAN = FileStyle(separator=";", decimal=",", encoding="cp1252", yes_no=("J", "N"))
 UNICODE_TEXT = FileStyle(suffix=".txt", separator="\t", encoding="utf-16", yes_no=("1", "0"), missing="-9")
-
-Habit = FileStyle
-"""The earlier name, which released programs use."""

@@ -26,7 +26,7 @@ from fabric_fl.tasks.tabular.benefit.local_baseline import Ridge
 from fabric_fl.tasks.tabular.benefit.paired_test import Differences
 from hlf.osutil.json_files import json_object, read_cache, write_json
 
-logger = logging.getLogger("fabric_fl.tabular.benefit.comparison")  # Programs configure it by its released name.
+logger = logging.getLogger(__name__)
 
 _FILE = "comparison.json"
 _TRIED_FILE = "compared.json"

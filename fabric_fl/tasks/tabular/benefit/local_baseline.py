@@ -27,7 +27,7 @@ from fabric_fl.learning.tabular.local_table import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.learning.trainer_checks import validate_predictions
 
-logger = logging.getLogger("fabric_fl.tabular.benefit.local_baseline")  # Programs configure it by its released name.
+logger = logging.getLogger(__name__)
 
 _FOLDS = 5
 _MAX_CV_RECORDS = 20_000  # Cross-validation uses at most this many records.

@@ -28,11 +28,11 @@ def in_words(number: int) -> str:
 
 
 def format_bytes(count: float) -> str:
-    """Format a number of bytes in kB, MB, GB or TB, with three significant digits."""
-    for unit, scale in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6)):
+    """Format a number of bytes in the largest unit up to TB that fits, with three significant digits."""
+    for unit, scale in (("TB", 1e12), ("GB", 1e9), ("MB", 1e6), ("kB", 1e3)):
         if count >= 0.9995 * scale:  # From 999.5 MB on, for example, three digits would print as 1e+03 MB.
             return f"{count / scale:.3g} {unit}"
-    return f"{count / 1e3:.3g} kB"
+    return count_of(round(count), "byte")
 
 
 def duration(seconds: float) -> str:

@@ -10,7 +10,6 @@ from fabric_fl.ledger.newer_fields import known_part
 from fabric_fl.ledger.transport import LedgerFormatError
 from fl_chaincode import canonical
 from fl_chaincode.codec import SCHEMA
-from fl_chaincode.economy.tokens import entries_to_spend
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
 from fl_chaincode.training.spec_parser import specification
@@ -51,11 +50,10 @@ def read_task(value: Any) -> Task:
     return task
 
 
-def objection_to(spec: Mapping[str, Any], payment: Mapping[str, Any] | None = None) -> str:
-    """Return why the contract in the installed fabric-fl would reject a new task's arguments; "" if it would not."""
+def objection_to(spec: Mapping[str, Any]) -> str:
+    """Return why the contract in the installed fabric-fl would reject a new task; "" if it would not."""
     try:
         specification("task", canonical.encode(dict(spec)).decode())
-        entries_to_spend("payment", canonical.encode(dict(payment or {})).decode())
     except FLError as error:
         return error.message
     return ""

@@ -14,7 +14,7 @@ from hlf.gateway.errors import GatewayError
 _UNKNOWN_FUNCTION = "FL-FUNCTION-UNKNOWN"
 _UNKNOWN_CALL = (_UNKNOWN_FUNCTION, "FL-ARGUMENT-COUNT")
 _UNKNOWN_CONTENT = ("FL-JSON-FIELD", "FL-ARGUMENT-INVALID")
-_CHECKED_BY_RULE = ("exchanges:Post", "rounds:Vote", "updates:Publish", "validations:Submit")
+_CHECKED_BY_RULE = ("exchanges:Post", "orders:Place", "rounds:Vote", "updates:Publish", "validations:Submit")
 """Functions that give the codes of `_UNKNOWN_CONTENT` also for arguments that are well formed, but do not fit."""
 
 

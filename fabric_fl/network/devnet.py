@@ -65,11 +65,14 @@ class DevnetEngine:
         write_atomically(config, text, mode=PRIVATE)
         # devnet executes the contract itself, so nobody listens where Fabric's peers would reach it
         listens = {k: v for k, v in plan.consortium.addresses().items() if not k.endswith(".chaincode")}
+        # Earlier versions wrote plain "inside", which means the same. Hash that form, so that an upgrade does not
+        # restart a running devnet and lose its in-memory ledger.
+        known = text.replace(_IN_PROCESS_ADDRESS, "inside")
         program = Program(
             name=DEVNET,
             command=(sys.executable, "-m", "fabric_fl.devnet", config.name),
             # a changed configuration changes this digest, which makes supervisord restart the program
-            environment={"DEVNET_CONFIG": hashlib.sha256(text.encode()).hexdigest()},
+            environment={"DEVNET_CONFIG": hashlib.sha256(known.encode()).hexdigest()},
             listens=listens,
         )
         return [program]

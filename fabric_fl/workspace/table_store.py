@@ -31,9 +31,9 @@ from hlf.osutil.json_files import read_json, write_json
 
 logger = logging.getLogger(__name__)
 
-MAX_BYTES = 2 << 30
+MAX_BYTES = 2 * 10**9
 """The size limit of one table, in bytes."""
-QUOTA = 10 << 30
+QUOTA = 10 * 10**9
 """The size limit of all tables in a workspace, in bytes."""
 _RECHECK_BYTES = 32 << 20  # Free space is measured again after this many bytes, because other tables may be arriving.
 _TABLE, _ABOUT, _INCOMPLETE = "table", "about.json", ".coming-"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import secrets
 import shutil
@@ -42,6 +43,12 @@ def replacing(path: Path, *, mode: int = READABLE, durable: bool = False, is_fol
         temporary.replace(path)
     if durable:
         sync(path.parent)
+
+
+def delete_unfinished_folders(path: Path) -> None:
+    """Delete what killed processes have left of `replacing` a folder. No process may still be writing it."""
+    for folder in path.parent.glob(f".{'[0-9a-f]' * 16}-{glob.escape(path.name)}"):
+        shutil.rmtree(folder, ignore_errors=True)
 
 
 def write_atomically(path: Path, content: str | bytes, *, mode: int = READABLE, durable: bool = False) -> None:

@@ -483,7 +483,8 @@ def test_a_vote_to_issue_tokens_was_final_and_can_be_withdrawn_after_the_upgrade
     scenario.ledger.level = 2
     mistake = {"request_id": "grant", "to": ORG2, "amount": 90_000}
     scenario.call(ORG1, "tokens:Issue", mistake)
-    scenario.refused("FL-FUNCTION-UNKNOWN", ORG1, function, "grant")
+    with pytest.raises(FLError, match="FL-FUNCTION-UNKNOWN"):
+        scenario.call(ORG1, function, "grant")
 
     scenario.ledger.level = 3
     assert scenario.call(ORG1, function, "grant")["votes"] == []

@@ -2,6 +2,7 @@
 
 import os
 import stat
+from pathlib import Path
 
 import pytest
 
@@ -25,9 +26,9 @@ def test_a_caller_that_is_overtaken_gets_the_secret_of_the_faster_one(secret, tm
     def overtaken(*arguments):
         monkeypatch.undo()
         faster.append(secret(tmp_path))
-        return os.fdopen(*arguments)
+        return Path.write_bytes(*arguments)
 
-    monkeypatch.setattr(os, "fdopen", overtaken)
+    monkeypatch.setattr(Path, "write_bytes", overtaken)
 
     slower = secret(tmp_path)
 
@@ -36,13 +37,13 @@ def test_a_caller_that_is_overtaken_gets_the_secret_of_the_faster_one(secret, tm
 
 @each_secret
 def test_nobody_else_can_read_a_secret_while_it_is_written(secret, tmp_path, monkeypatch):
-    modes, fdopen = [], os.fdopen
+    modes, write = [], Path.write_bytes
 
-    def observed(descriptor, *arguments):
-        modes.append(stat.S_IMODE(os.fstat(descriptor).st_mode))
-        return fdopen(descriptor, *arguments)
+    def observed(file, content):
+        modes.append(stat.S_IMODE(file.stat().st_mode))
+        return write(file, content)
 
-    monkeypatch.setattr(os, "fdopen", observed)
+    monkeypatch.setattr(Path, "write_bytes", observed)
     umask = os.umask(0o022)
     try:
         secret(tmp_path)

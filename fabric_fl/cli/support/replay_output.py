@@ -48,7 +48,7 @@ def replay_json(replay: TaskReplay, verdict: TaskVerdict) -> dict[str, Any]:
         "task": replay.task,
         "identical": replay.identical,
         "outcome": replay.outcome,
-        "first": wrong and wrong[0].lower() + wrong[1:-1],  # Released programs read it as a clause.
+        "first": wrong and wrong[0].lower() + wrong[1:-1],  # a clause, without capital or full stop
         "not_recomputed": list(verdict.gaps),
         "verdict": verdict.to_json(),
         "rounds": [

@@ -16,13 +16,14 @@ from pathlib import Path
 from fabric_fl.jobs.exit_status import clear_exit_status, read_exit_status
 from fabric_fl.jobs.standing.agreement import Agreement
 from fabric_fl.jobs.supervisor import RUN_COMMAND, Backoff
+from fabric_fl.ledger.older_contracts import ContractTooOldError
 from hlf.osutil import child_process
 
 logger = logging.getLogger(__name__)
 
 TASK_VARIABLE = "FABRIC_FL_TASK"
 MOST_FAILURES = 10
-"""After this many exits in a row, which take about half an hour, a job needs a person."""
+"""After this many exits in a row, which take about half an hour, a job needs a person, unless it awaits an upgrade."""
 _RECOVERED_S = 60.0
 """A job that has failed counts as a problem until it has run again for this many seconds."""
 _GRACE_S = 5.0  # between SIGTERM and SIGKILL
@@ -103,7 +104,8 @@ class AssignedJob:
             logger.info("The job for %s has ended.", self._task)
             self._failure = None
         elif said is not None and said.code:
-            self._fail(f"has failed with {said.code}: {said.message}", said.remedy, needs_person=said.needs_person)
+            what, awaits_upgrade = f"has failed with {said.code}: {said.message}", said.code == ContractTooOldError.code
+            self._fail(what, said.remedy, needs_person=said.needs_person, is_counted=not awaits_upgrade)
         else:
             how = f"was ended by signal {-code}" if code < 0 else f"has failed with exit code {code}"
             is_own = self._launch is not None and self._launch.command[: len(RUN_COMMAND)] == RUN_COMMAND
@@ -139,8 +141,8 @@ class AssignedJob:
         self._backoff.began, self._backoff.process = self._clock(), process
         logger.info("The job for %s has started as process %d.", self._task, process.pid)
 
-    def _fail(self, what: str, remedy: str, *, needs_person: bool = False) -> None:
-        self._needs_person = needs_person or self._backoff.count >= MOST_FAILURES
+    def _fail(self, what: str, remedy: str, *, needs_person: bool = False, is_counted: bool = True) -> None:
+        self._needs_person = needs_person or (is_counted and self._backoff.count >= MOST_FAILURES)
         then = _RETRY if self._needs_person else "It is started again automatically, after a pause."
         self._failure = (f"the job for {self._task} {what}", f"{remedy} {then}")
         logger.warning("The job for %s %s. %s", self._task, what, self._failure[1])

@@ -71,7 +71,7 @@ class Recipe:
         """Return this description of a PyTorch module as the JSON that a task stores in its `architecture` field."""
         fields = asdict(self)
         if not self.classes:
-            del fields["classes"]  # earlier versions do not know it
+            del fields["classes"]  # Stored tasks omit it, and a repeated call must match them.
         return json.dumps(fields, sort_keys=True, separators=(",", ":"))
 
     @classmethod

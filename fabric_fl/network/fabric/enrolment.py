@@ -24,7 +24,13 @@ from hlf.ca import CAClient, CAError
 from hlf.certificates import private_key_pem
 from hlf.identity import SigningIdentity
 from hlf.mspdir import make_private, write_msp_dir, write_private
-from hlf.osutil.atomic_write import read_or_create_secret, replacing, sync_tree, write_atomically
+from hlf.osutil.atomic_write import (
+    delete_unfinished_folders,
+    read_or_create_secret,
+    replacing,
+    sync_tree,
+    write_atomically,
+)
 
 ALL_ROLES = "trainer,validator,coordinator,auditor,admin"
 _ALREADY_REGISTERED = 74
@@ -196,5 +202,6 @@ def write_dir_atomically(path: Path, write: Callable[[Path], object]) -> None:
     if path.exists():
         return
     make_private(path.parent)
+    delete_unfinished_folders(path)  # They can hold keys.
     with replacing(path, mode=0o700, durable=True, is_folder=True) as temporary:
         write(temporary)

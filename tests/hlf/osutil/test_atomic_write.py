@@ -6,7 +6,13 @@ import stat
 
 import pytest
 
-from hlf.osutil.atomic_write import PRIVATE, read_or_create_secret, replacing, write_atomically
+from hlf.osutil.atomic_write import (
+    PRIVATE,
+    delete_unfinished_folders,
+    read_or_create_secret,
+    replacing,
+    write_atomically,
+)
 
 
 @pytest.mark.parametrize("durable", [False, True])
@@ -46,6 +52,16 @@ def test_a_folder_appears_whole_or_not_at_all(tmp_path):
     assert [path.name for path in tmp_path.iterdir()] == ["whole"]
     assert stat.S_IMODE((tmp_path / "whole").stat().st_mode) == 0o700
     assert (tmp_path / "whole/key").read_bytes() == b"secret"
+
+
+def test_only_the_unfinished_folders_of_one_path_are_deleted(tmp_path):
+    with replacing(tmp_path / "admin-msp", mode=0o700, is_folder=True) as other:
+        writing = replacing(tmp_path / "msp", mode=0o700, is_folder=True)
+        (writing.__enter__() / "key").touch()
+
+        delete_unfinished_folders(tmp_path / "msp")
+
+        assert list(tmp_path.iterdir()) == [other]
 
 
 def test_a_read_only_file_can_be_written_by_its_owner(tmp_path):

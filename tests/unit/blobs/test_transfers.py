@@ -93,7 +93,7 @@ def test_a_store_reports_the_bytes_of_a_download_while_it_runs(tmp_path, monkeyp
     [
         (100_000_000, 0, "100 MB of 328 MB at 2.5 MB/s, about 91 s left"),  # 228 / 2.5
         (100_000_000, 92_000_000, "100 MB of 328 MB at 200 kB/s, about 19 min left"),  # 228 / 0.2 = 1,140 s
-        (0, 0, "0 kB of 328 MB"),
+        (0, 0, "0 bytes of 328 MB"),
     ],
 )
 def test_progress_states_bytes_rate_and_time_left(done, resumed_from, text):

@@ -75,6 +75,17 @@ def test_an_error_that_needs_a_person_is_reported_and_not_repeated(driven):
     assert driven.job.problem[0] == "the job for t1 has failed with FL-DATA-X: no column age"
 
 
+def test_a_job_that_needs_a_newer_contract_is_started_until_the_others_have_upgraded(driven):
+    said = '{"code": "FL-CONTRACT-OLD", "message": "it is older", "remedy": "Upgrade.", "at": ""}'
+    script = f"mkdir -p t1; echo '{said}' > t1/said.json; exit 1"
+
+    for _ in range(MOST_FAILURES + 2):
+        assert driven.run_to_its_end(script)
+        driven.now += 300
+
+    assert "started again automatically" in driven.job.problem[1]
+
+
 def test_a_program_that_ends_before_its_task_is_reported(driven):
     driven.run_to_its_end("true")
     assert (driven.job.has_succeeded, driven.job.problem) == (True, None)

@@ -103,7 +103,7 @@ def test_installed_programs_are_found_without_any_variable(mirror):
     done = call()
 
     assert done.exit_code == 0
-    assert re.search(rf"{FABRIC}: ([0-9.]+ kB) of \1", done.stderr)
+    assert re.search(rf"{FABRIC}: ([0-9.]+ (kB|bytes)) of \1", done.stderr)
     assert f"SHA-256 {digest(mirror.folder / CA)}" in done.stdout
     assert done.stdout.count("so nothing vouches for it") == 2
     folder = mirror.cache / "3.1.5-ca-1.5.21"

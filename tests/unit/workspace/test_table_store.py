@@ -95,7 +95,7 @@ def test_all_tables_together_have_a_quota(tmp_path):
     files = TableStore(Workspace(tmp_path), quota=1000)
     first = bring(files, bytes(600))
 
-    with pytest.raises(FileRefused, match="reached their limit of 1000 bytes") as refused:
+    with pytest.raises(FileRefused, match="reached their limit of 1 kB") as refused:
         bring(files, bytes(600))
     assert refused.value.code == "FL-FILE-FULL"
     files.delete(first.id)

@@ -166,14 +166,14 @@ class Differences:
                 else f"larger than {baseline}, which are none"
             )
         share, (low, high) = self.nearer / self.own, (end / self.own for end in self.interval)
-        size = _percent(share)
+        size = _relative_size(share)
         middle = f"as large as {baseline}" if size == "0 %" else f"{size} {_smaller_or_larger(share)} than {baseline}"
-        ends = _percent(low), _percent(high)
+        ends = _relative_size(low), _relative_size(high)
         if not math.isfinite(low) or ends[0] == ends[1] == size:
             return middle
         if (low < 0) == (high < 0):
             smaller, larger = sorted((abs(low), abs(high)))
-            return f"{middle} (between {_percent(smaller).removesuffix(' %')} and {_percent(larger)})"
+            return f"{middle} (between {_relative_size(smaller).removesuffix(' %')} and {_relative_size(larger)})"
         return f"{middle} (between {ends[0]} {_smaller_or_larger(low)} and {ends[1]} {_smaller_or_larger(high)})"
 
 
@@ -181,7 +181,7 @@ def _smaller_or_larger(share: float) -> str:
     return "smaller" if share > 0 else "larger"
 
 
-def _percent(share: float) -> str:
+def _relative_size(share: float) -> str:
     """Format a proportion's absolute value as a whole percentage; "any" if it is not finite."""
     return f"{100 * abs(share):,.0f} %" if math.isfinite(share) else "any"
 

@@ -12,7 +12,7 @@ from fabric_fl.aggregation import UpdateInput
 from fabric_fl.aggregation.statistic_scales import StatisticScales
 from fabric_fl.aggregation.tensors import Array, plain_names
 from fabric_fl.aggregation.values import open_values
-from fabric_fl.blobs import BlobMissingError, BlobReader, BlobUnavailableError
+from fabric_fl.blobs import BlobMissingError, BlobReader, BlobRefusedError, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.own_code.updates import Sender
 from fabric_fl.ledger import FLLedger
@@ -67,6 +67,7 @@ class CommittedUpdates:
 
         Raises:
             BlobUnavailableError: No store that this organisation can read has the update.
+            BlobRefusedError: The stores do not serve this organisation, because it takes no part in the task.
         """
         round_ = self._round(number)
         task, reveal = round_.task, round_.reveals[msp_id]
@@ -100,12 +101,20 @@ class CommittedUpdates:
         self._last = found = _Round(task, models, record, reveals)
         return found
 
+    def _takes_part(self, task: Task) -> bool:
+        return self._reader.msp_id in (*task.trainers, *self._ledger.electorate(task.id).validators)
+
     @contextmanager
     def _explaining_absence(self, task: Task, number: int) -> Iterator[None]:
         try:
             yield
         except BlobUnavailableError as error:
             if number > self._ledger.head(task.id).j - task.horizon_rounds:
+                if BlobRefusedError.code in error.reasons.values() and not self._takes_part(task):
+                    raise BlobRefusedError(
+                        f"your organisation neither trains nor validates {task.id}, so it gets no update",
+                        remedy=f"Ask its sender to add {self._reader.msp_id} to `readers` in participant.json.",
+                    ) from error
                 raise
             raise BlobMissingError(
                 f"model {number} of {task.id} is past the task's horizon, so the stores have deleted its updates",

@@ -34,7 +34,7 @@ class BlobReader:
     def __init__(self, own: BlobStore, others: Mapping[str, BlobStore], msp_id: str = "") -> None:
         self._own = own
         self._others = others
-        self._msp_id = msp_id
+        self.msp_id = msp_id
 
     def fetch(self, digest: str, size: int, sources: Iterable[str]) -> Path:
         """Return a blob as a verified local file, from this organisation's store or the first source that has it.
@@ -82,7 +82,7 @@ class BlobReader:
 
     def spread(self, sources: Sequence[str], readers: Iterable[str]) -> tuple[str, ...]:
         """Rotate `sources` by this organisation's rank among `readers`, so that not all ask the same store first."""
-        place = sorted({*readers, self._msp_id}).index(self._msp_id) % max(1, len(sources))
+        place = sorted({*readers, self.msp_id}).index(self.msp_id) % max(1, len(sources))
         return (*sources[place:], *sources[:place])
 
     def is_remote(self, source: str) -> bool:
@@ -92,17 +92,17 @@ class BlobReader:
 
     def store_of(self, msp_id: str) -> BlobStore | None:
         """Return an organisation's store, which may be this one's own; None if it is not configured."""
-        return self._own if msp_id == self._msp_id else self._others.get(msp_id)
+        return self._own if msp_id == self.msp_id else self._others.get(msp_id)
 
     def sharers(self) -> list[str]:
         """Return the other organisations that write to this one's store, in which nothing may then be deleted."""
-        return [other for other, store in self._others.items() if other != self._msp_id and store.is_same(self._own)]
+        return [other for other, store in self._others.items() if other != self.msp_id and store.is_same(self._own)]
 
     def unknown(self, organisations: Iterable[str]) -> tuple[str, ...]:
         """Return the MSP IDs, among those given, of other organisations whose blob store is not configured."""
-        if not self._msp_id:
+        if not self.msp_id:
             return ()
-        others = (organisation for organisation in organisations if organisation != self._msp_id)
+        others = (organisation for organisation in organisations if organisation != self.msp_id)
         return tuple(dict.fromkeys(other for other in others if other not in self._others))
 
     def held(self, digest: str, size: int) -> Path | None:

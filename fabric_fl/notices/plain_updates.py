@@ -1,7 +1,7 @@
 """Who can read an update that is not masked, in the words of every warning, page and report.
 
-Validators fetch the updates, but a store knows nothing of tasks: it serves all whom `ledger/admission.py` admits.
+fabric-fl's own store serves it only within its task (`network/store/update_readers.py`). Other stores enforce nothing.
 """
 
-PLAIN_READERS = "all members of the consortium and any other readers of their stores"
+PLAIN_READERS = "the task's trainers and validators and anyone who can open their buckets or shared folders"
 WHO_READS_PLAIN = f"{PLAIN_READERS} can read each update"

@@ -36,6 +36,9 @@ class MemberList:
     Args:
         profile: The organisation's profile.
         on_current: Gets a profile whose peers are not behind, before their list is used.
+
+    Attributes:
+        named: The MSP IDs of the organisation itself and of its `readers`.
     """
 
     def __init__(self, profile: ConnectionProfile, on_current: Callable[[ConnectionProfile], None]) -> None:
@@ -44,7 +47,8 @@ class MemberList:
         self._is_behind = False
         self._has_reconnected = False
         self._file = profile.file
-        self._named = {profile.msp_id, *profile.participant.readers}
+        self._current = profile
+        self.named = {profile.msp_id, *profile.participant.readers}
         self._members: frozenset[str] | None = None
         self._is_before_init = False
         self._may_open = not any(Path(profile.participant.store).glob("[0-9a-f]" * 64))
@@ -60,7 +64,15 @@ class MemberList:
         """Return the MSP IDs that are served, given those of the channel."""
         if self._is_behind:
             return ()
-        return on_channel if self._is_before_init else self._named.union(self._members or ())
+        return on_channel if self._is_before_init else self.named.union(self._members or ())
+
+    def query(self, name: str, *arguments: str) -> bytes:
+        """Call a query of the contract, on the peers from which the list of members comes."""
+        profile = self._current
+        try:
+            return query_own_peers(profile, profile.participant.chaincode, name, *arguments)
+        except EvaluateError:
+            return _query_endorsers(profile, name, *arguments)
 
     def start(self) -> None:
         """Ask the contract once, and then go on asking in a thread."""
@@ -86,9 +98,10 @@ class MemberList:
             self._peers.restart()
         try:
             profile = ConnectionProfile.load(self._file)
-            self._named = {profile.msp_id, *profile.participant.readers}
+            self.named = {profile.msp_id, *profile.participant.readers}
             current = self._peers.select(profile)
             self._on_current(current)
+            self._current = current
             self._is_behind = False
             members = _ask_for_members(current)
             if members is None and not self._may_open:
@@ -121,14 +134,20 @@ class MemberList:
 
 def _ask_for_members(profile: ConnectionProfile) -> frozenset[str] | None:
     """Return the members' MSP IDs; None if the organisation's own peer says that there is no consortium yet."""
-    settings = profile.participant
     try:
-        return member_organisations(partial(query_own_peers, profile, settings.chaincode))
+        return member_organisations(partial(query_own_peers, profile, profile.participant.chaincode))
     except EvaluateError as error:
         if "FL-CONSORTIUM-UNKNOWN" in error.message:
             return None
-    # The organisation may run no contract. A single other peer could be an outsider's, so as many must agree as for a
-    # transaction. Nothing is submitted.
+    return member_organisations(partial(_query_endorsers, profile))
+
+
+def _query_endorsers(profile: ConnectionProfile, name: str, *arguments: str) -> bytes:
+    """Query the contract for an organisation that may run none.
+
+    A single other peer could be an outsider's, so as many must agree as for a transaction. Nothing is submitted.
+    """
+    settings = profile.participant
     with connect(profile) as gateway:
         contract = gateway.network(settings.channel).contract(settings.chaincode)
-        return member_organisations(lambda name: contract.new_proposal(name).endorse(timeout=_ENDORSE_S).result)
+        return contract.new_proposal(name, *arguments).endorse(timeout=_ENDORSE_S).result

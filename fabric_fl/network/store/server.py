@@ -1,6 +1,8 @@
 """Serve a folder of blobs over mutual TLS to the consortium's members, take guests' uploads, and log who read what.
 
-``GET /DIGEST`` returns a blob or a range of it. A guest sends ``PUT /OPERATOR/guests/GUEST/DIGEST`` with
+``GET /DIGEST`` returns a blob or a range of it; a plain update only within its task.
+
+A guest sends ``PUT /OPERATOR/guests/GUEST/DIGEST`` with
 ``Content-Range: bytes FIRST-LAST/SIZE``, or with ``bytes */SIZE`` and no body to ask where to continue. The answer is
 200 once the store has the blob, and otherwise 202 with that position in ``Upload-Offset``. A guest is a member without
 servers, and its operator is the member that runs this store. A note, ``alive-…``, is a small file that a job overwrites
@@ -32,8 +34,10 @@ from fabric_fl.blobs import BlobCorruptError, packing
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.errors import NetworkError, PortTakenError
 from fabric_fl.network.store.guest_uploads import GuestFolder, OwnFolder, QuotaExceededError, WrongContentError
+from fabric_fl.network.store.member_list import MemberList
 from fabric_fl.network.store.packed_downloads import send_packed
 from fabric_fl.network.store.readers import Readers
+from fabric_fl.network.store.update_readers import UpdateReaders, plain_update_in
 from fl_chaincode.caller import Caller
 from hlf.identity import Identity, InvalidIdentity
 from hlf.osutil.json_files import json_object, read_json
@@ -82,7 +86,7 @@ def serve(
     readers = Readers(profile, tls)
     readers.start()
     application = web.Application(client_max_size=_MAX_PART_BYTES + 1, middlewares=[_members_only(readers)])
-    store = _Store(profile.participant, guests)
+    store = _Store(profile.participant, guests, readers.members)
     application.add_routes(
         [web.get("/{path:.*}", store.read), web.put("/{path:.*}", store.write), web.delete("/{path:.*}", store.delete)]
     )
@@ -121,8 +125,10 @@ def _members_only(readers: Readers) -> Middleware:
 class _Store:
     """The handlers of requests, whose sender is known to be a member."""
 
-    def __init__(self, settings: ParticipantFile, quotas: Path | None) -> None:
+    def __init__(self, settings: ParticipantFile, quotas: Path | None, members: MemberList) -> None:
         self._settings, self._quotas = settings, quotas
+        self._members = members
+        self._update_readers = UpdateReaders(members.query)
         self._blobs = Path(settings.store)
         self._own = OwnFolder(self._blobs, settings.msp_id)
         self._folder_of = cache(partial(GuestFolder, self._blobs))
@@ -135,8 +141,26 @@ class _Store:
         file = folder / (path["digest"] or path["note"])
         if _is_missing(file):  # aiohttp 3.9 would drop the connection.
             return web.Response(status=404)
-        packed = await send_packed(request, file) if path["digest"] else None
+        if path["note"]:
+            return web.FileResponse(file)
+        await self._require_reader_of(file, {identity.msp_id for identity in request[_READER]})
+        packed = await send_packed(request, file)
         return web.FileResponse(file) if packed is None else packed
+
+    async def _require_reader_of(self, file: Path, msp_ids: set[str]) -> None:
+        """Reject a request for a plain update, unless it comes from within its task or its sender has allowed it."""
+        own = self._settings.msp_id
+        try:
+            update = None if own in msp_ids else await asyncio.to_thread(plain_update_in, file)
+        except FileNotFoundError as error:
+            raise web.HTTPNotFound from error
+        if update is None or (update.sender == own and msp_ids & self._members.named):
+            return
+        is_admitted = await self._update_readers.admits(update, msp_ids)
+        if is_admitted is None:
+            raise web.HTTPServiceUnavailable(text="The store waits for the contract to say who takes part in the task.")
+        if not is_admitted:
+            raise web.HTTPForbidden(text="A plain update is served only to its task's trainers and validators.")
 
     async def write(self, request: web.Request) -> web.StreamResponse:
         path = _parse_path(request)

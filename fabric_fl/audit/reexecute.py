@@ -16,7 +16,7 @@ from fl_chaincode.dispatching import dispatch
 from fl_chaincode.errors import FLError
 from fl_chaincode.function_spec import Query, Write
 from fl_chaincode.levels import signed_level
-from fl_chaincode.records import Consortium
+from fl_chaincode.records import Consortium, Outsider
 from fl_chaincode.routes import FUNCTIONS
 from hlf.ledger.rwset import NsRWSet, TxRWSet, is_delete
 
@@ -79,10 +79,8 @@ def _compare_execution(
         # a query's result is not on the ledger, so it need not be executed
         if isinstance(FUNCTIONS.get(function), Query):
             return f"{function} only reads, and wrote {', '.join(sorted(signed))}" if signed else None
-        # The operators' configured member lists are not on the ledger, so use the one that all endorsers signed.
-        own = signed.get(Consortium.key_of()) if function == "consortium:Init" else None
-        consortium = Consortium.decode(own).organisations if own else ()
-        dispatch(state, Caller.from_creator(creator), function, arguments, consortium, level=level)
+        caller = Caller.from_creator(creator)
+        dispatch(state, caller, function, arguments, _configured_members(caller, signed), level=level)
     except (FLError, ValueError) as refusal:
         return f"the contract refuses {function}: {refusal}" if signed else None
     except Exception as crash:  # noqa: BLE001 -- forged records can cause any error
@@ -106,3 +104,11 @@ def _has_writes(part: NsRWSet) -> bool:
 
 def _format_written_keys(parts: Sequence[NsRWSet]) -> str:
     return ", ".join(write.key for part in parts for write in part.kv.writes) or "metadata or private data"
+
+
+def _configured_members(caller: Caller, signed: Mapping[str, bytes | None]) -> Sequence[str]:
+    """Return a list of founders with which the endorsers get these writes. Their own lists are not on the ledger."""
+    if written := signed.get(Consortium.key_of()):
+        return Consortium.decode(written).organisations
+    other = "B" if caller.msp_id == "A" else "A"
+    return (other,) if Outsider.key_of(caller.msp_id) in signed else (caller.msp_id,)

@@ -48,14 +48,11 @@ def init(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def show(profile: Path, out: Output) -> None:
-    """Show the members, their majority, and whether the consortium is closed."""
+    """Show the members and their majority."""
     with open_session(profile, is_tolerant=True) as session:
         record = session.ledger.consortium()
-        is_closed = session.ledger.is_closed()
     rows = [(with_names(called(msp_id)),) for msp_id in record.organisations]
-    closed = "; the consortium is closed" if is_closed else ""
-    value = record.to_json() | ({"closed": True} if is_closed else {})
-    out.table((f"MEMBERS ({record.majority} are a majority{closed})",), rows, value)
+    out.table((f"MEMBERS ({record.majority} are a majority)",), rows, record.to_json())
 
 
 @consortium.command()

@@ -21,7 +21,6 @@ from fl_chaincode.records import (
     WITHDRAWN,
     Budget,
     Charge,
-    Closure,
     Consortium,
     Declaration,
     Declared,
@@ -74,7 +73,7 @@ class MemberCalls(ContractCalls):
         return self._write(Motion, "consortium:Vote", order)
 
     def vote_to_close(self, request_id: str | None = None) -> Motion:
-        """Vote to close the consortium for good, so that only a majority gives an organisation rights.
+        """Vote to end the rights of those that registered while the consortium was open to the whole channel.
 
         A new motion names the present `outsiders`, whose rights end when it is carried.
 
@@ -143,10 +142,6 @@ class MemberCalls(ContractCalls):
     def is_shut_out(self, msp_id: str) -> bool:
         """Return whether an organisation is suspended only because the consortium is closed."""
         return self._has_record(Outsider.key_of(msp_id))
-
-    def is_closed(self) -> bool:
-        """Return whether the consortium has voted to be closed."""
-        return self._has_record(Closure.key_of())
 
     def _has_record(self, key: str) -> bool:
         try:

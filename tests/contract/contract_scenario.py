@@ -13,6 +13,7 @@ from fabric_fl.ledger.older_contracts import is_too_old
 from fl_chaincode.caller import Caller
 from fl_chaincode.canonical import H
 from fl_chaincode.codec import Record
+from fl_chaincode.dispatching import dispatch
 from fl_chaincode.errors import FLError
 from fl_chaincode.hashes import aggregate_digest, proof, result_digest, score_commitment, update_commitment
 from fl_chaincode.memory import MemoryLedger, Transaction
@@ -121,6 +122,17 @@ class Scenario:
         members = self.read("consortium:Read")["organisations"]
         active = [member for member in members if self.read("participants:Read", member)["status"] == ACTIVE]
         return [self.call(voter, "consortium:Vote", order) for voter in active[: len(members) // 2 + 1]][-1]
+
+    def add_trainer_without_vote(self, who: str) -> None:
+        self.call(who, "participants:Register", {"name": who})
+        self.carry("reinstate", who, f"for-{who.lower()}")
+
+    def call_at_level(self, level: int, who: str, function: str, *arguments: Any) -> Any:
+        """Submit a call as it was endorsed before an upgrade."""
+        state, encoded = self.ledger.state(), [argument(value) for value in arguments]
+        outcome = dispatch(state, caller(who), function, encoded, self.ledger.consortium, level=level)
+        assert self.ledger.commit(Transaction(outcome, state)) == [True]
+        return json.loads(outcome.payload)
 
     def leave_traces_of_trouble(self) -> None:
         """Leave the records that no task writes: a tally, a changed profile, an objection, a dismissal, an outsider."""

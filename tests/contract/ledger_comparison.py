@@ -57,7 +57,7 @@ def _organisations(records: Records, model: Model) -> None:
     assert {tuple(consortium["organisations"]) for consortium in records["consortium"]} == {
         tuple(sorted(model.members))
     }
-    assert bool(records["closure"]) == model.is_closed
+    assert bool(records["closure"]) == model.has_voted_to_close
     assert {outsider["msp_id"] for outsider in records["outsider"]} == model.outsiders
     assert {store["msp_id"]: [*store["former"], store["url"]] for store in records["store"]} == model.stores
     motions = {

@@ -29,7 +29,7 @@ class Members:
         self.status: dict[str, tuple[str, str | None]] = {}  # and who suspended it
         self.profiles: dict[str, dict[str, str]] = {}
         self.only_dismissed: set[str] = set()
-        self.is_closed = False
+        self.has_voted_to_close = False
         self.outsiders: set[str] = set()  # suspended only because the consortium is closed
         self.returns: Counter[str] = Counter()  # how often each has ended its own suspension
         self.stores: dict[str, list[str]] = {}  # the present address last
@@ -66,7 +66,7 @@ class Members:
         self.set_profile(who, {"description": "", **kept} | profile)
         if who not in self.status:
             self.status[who] = (ACTIVE, None)
-            if self.is_closed and who not in self.members:
+            if who not in self.members:
                 self.shut_out(who)
 
     def shut_out(self, who: str) -> None:
@@ -162,8 +162,7 @@ class Members:
         elif kind == "remove":
             require(subject in self.members and len(self.members) > 2)
             self.members.remove(subject)
-            if self.is_closed:
-                self.shut_out(subject)
+            self.shut_out(subject)
         elif kind == "suspend":
             require(subject in self.status and not self.frozen(subject))
             self.set_status(subject, SUSPENDED if self.living(subject) else WITHDRAWN, "consortium")
@@ -182,7 +181,7 @@ class Members:
         elif kind == "cancel":
             self.end_by_force(subject)
         elif kind == "close":
-            self.is_closed = True
+            self.has_voted_to_close = True
         if kind in ("suspend", "reinstate", "dismiss"):
             self.outsiders.discard(subject)
 

@@ -8,10 +8,12 @@ from market_scenario import Market
 
 from fl_chaincode.dispatching import dispatch
 from fl_chaincode.errors import FLError
+from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import Outsider
 
 SHOP, GUEST = "ShopMSP", "GuestMSP"
 INACTIVE = "FL-PARTICIPANT-INACTIVE"
+OPEN_LEVEL = 4
 CLOSE = {"request_id": "closing", "kind": "close", "subject": "consortium"}
 
 
@@ -24,6 +26,17 @@ def register(scenario: Scenario, who: str, **fields: str) -> str:
     return scenario.call(who, "participants:Register", {"name": who, **fields})["status"]
 
 
+def register_while_open(scenario: Scenario, who: str) -> str:
+    return scenario.call_at_level(OPEN_LEVEL, who, "participants:Register", {"name": who})["status"]
+
+
+def remove_while_open(scenario: Scenario, who: str) -> None:
+    for member in (ORG1, ORG2, ORG3):
+        scenario.call_at_level(
+            OPEN_LEVEL, member, "consortium:Vote", {"request_id": "out", "kind": "remove", "subject": who}
+        )
+
+
 def status(scenario: Scenario, who: str) -> str:
     return scenario.read("participants:Read", who)["status"]
 
@@ -34,32 +47,30 @@ def pay_away(scenario: Scenario, owner: str) -> tuple:
 
 
 def registered_later(market: Market) -> str:
-    close(market)
     register(market, SHOP)
     return SHOP
 
 
 def registered_before(market: Market) -> str:
-    register(market, SHOP)
+    register_while_open(market, SHOP)
     close(market, SHOP)
     return SHOP
 
 
 def paused_before(market: Market) -> str:
-    register(market, SHOP)
+    register_while_open(market, SHOP)
     market.call(SHOP, "participants:Suspend")
     close(market, SHOP)
     return SHOP
 
 
 def removed_later(market: Market) -> str:
-    close(market)
     market.carry("remove", ORG4, "out")
     return ORG4
 
 
 def removed_before(market: Market) -> str:
-    market.carry("remove", ORG4, "out")
+    remove_while_open(market, ORG4)
     close(market, ORG4)
     return ORG4
 
@@ -74,15 +85,28 @@ def outsider(request, market) -> str:
     return request.param(market)
 
 
-def test_an_open_consortium_gives_rights_to_all_that_register_or_were_removed(market):
-    market.carry("remove", ORG4, "out")
-    assert (register(market, SHOP), status(market, ORG4)) == ("active", "active")
+def test_those_that_an_open_consortium_left_active_stay_so(market):
+    remove_while_open(market, ORG4)
+    register_while_open(market, SHOP)
+
+    assert (register(market, SHOP), register(market, ORG4)) == ("active", "active")
 
 
-def test_a_minority_closes_nothing(market):
+def test_below_level_5_only_a_majority_closed_the_consortium(market):
     for member in (ORG1, ORG2):
         market.call(member, "consortium:Vote", CLOSE)
-    assert register(market, SHOP) == "active"
+    assert register_while_open(market, SHOP) == "active"
+
+    market.call(ORG3, "consortium:Vote", CLOSE)
+    assert register_while_open(market, "LateMSP") == "suspended"
+
+
+def test_before_the_consortium_is_written_only_its_founders_become_active(market):
+    market.ledger = MemoryLedger((ORG1, ORG2))
+
+    assert (register(market, ORG2), register(market, SHOP)) == ("active", "suspended")
+    market.call(ORG1, "consortium:Init")
+    assert (register(market, ORG1), status(market, ORG2), status(market, SHOP)) == ("active", "active", "suspended")
 
 
 def test_an_outsider_cannot_lock_an_offer_create_a_task_or_stall_one(market, outsider):
@@ -154,7 +178,7 @@ def test_a_member_that_registers_late_is_active():
 
 
 def test_closing_spares_members_and_those_that_the_motion_does_not_name(market):
-    register(market, GUEST)
+    register_while_open(market, GUEST)
     close(market, ORG4, "NobodyMSP")
     assert (status(market, ORG4), status(market, GUEST)) == ("active", "active")
 

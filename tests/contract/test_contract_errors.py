@@ -278,7 +278,7 @@ def finished() -> tuple:
 
 def outsider() -> Scenario:
     scenario = fresh()
-    scenario.call(ORG4, "participants:Register", {"name": "x"})
+    scenario.add_trainer_without_vote(ORG4)
     return scenario
 
 
@@ -395,7 +395,7 @@ CALLS = {
     "FL-ROUND-VOTES": lambda: (fresh(), ORG1, "rounds:Seal", TASK, 1),
     "FL-ROUND-MIN-UPDATES": few_updates,
     "FL-ROUND-UNSELECTED": lambda: (
-        (scenario := fresh()).call(ORG4, "participants:Register", {"name": "x"}) and scenario,
+        outsider(),
         ORG4,
         "updates:Submit",
         TASK,
@@ -405,7 +405,7 @@ CALLS = {
     "FL-ROUND-UNCOMMITTED": lambda: (fresh(), ORG1, "rounds:Settle", TASK, 1),
     "FL-ROUND-LIMIT": lambda: (at_the_last_number(), ORG1, "rounds:Abort", TASK, 99_999_999),
     "FL-VALIDATOR-OUTSIDE": lambda: (
-        (scenario := fresh()).call(ORG4, "participants:Register", {"name": "x"}) and scenario,
+        outsider(),
         ORG4,
         "rounds:Vote",
         TASK,

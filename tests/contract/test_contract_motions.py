@@ -11,7 +11,7 @@ def order(kind: str, subject: str, request: str = "m") -> dict[str, str]:
 @pytest.fixture
 def scenario() -> Scenario:
     scenario = Scenario()
-    scenario.call(ORG4, "participants:Register", {"name": "fourth"})
+    scenario.call_at_level(4, ORG4, "participants:Register", {"name": "fourth"})  # active, but no member
     return scenario
 
 
@@ -132,6 +132,7 @@ def test_running_tasks_keep_a_validator_that_left_the_consortium():
     scenario = Scenario()
     scenario.create()
     scenario.carry("remove", ORG3)
+    scenario.carry("reinstate", ORG3, "without-vote")
     scenario.submit_and_reveal(1)
     scenario.attest(ORG3, 1)
     scenario.attest(ORG1, 1)

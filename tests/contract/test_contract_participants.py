@@ -65,8 +65,8 @@ def test_registering_records_the_caller_and_the_roles_of_its_certificate(scenari
         "name": "Hôpital",
         "description": "",
         "roles": ["admin", "trainer"],
-        "status": "active",
-        "suspended_by": None,
+        "status": "suspended",  # It is no member.
+        "suspended_by": "consortium",
     }
     assert scenario.read("participants:Read", "HospitalMSP") == answer
 

@@ -143,7 +143,7 @@ class Calls(RoundCalls):
             self.pick(["suspend", "remove", "dismiss"]) if not (by_all or outside) else "reinstate" if by_all else "add"
         )
         subject = self.pick(by_all or outside or WHO)
-        if not self.model.is_closed and self.made % 4 == 3:
+        if not self.model.has_voted_to_close and self.made % 4 == 3:
             kind, subject = "close", "consortium"
         order = {"request_id": self.request("m"), "kind": kind, "subject": subject}
         votes: list[Call] = [

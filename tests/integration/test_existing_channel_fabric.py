@@ -95,7 +95,7 @@ def banks(network, variables, tmp_path_factory):
         nord.run("".join([commit, *steps("A second peer"), *steps("A key in an HSM")]))
         assert not list(nord.folder.glob("hospital/msp/keystore/*"))
         for shell in shells.values():
-            shell.run(register + steps("Close the consortium")[0])
+            shell.run(register)
             shell.run(f"{steps('Serve your store')[0].strip()} > store.log 2>&1 &")
         yield shells
 

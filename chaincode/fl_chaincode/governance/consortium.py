@@ -15,10 +15,7 @@ def init(state: Writer, caller: Caller, configured: Sequence[str]) -> Consortium
 
     Peers with different lists endorse different writes, so as many as the endorsement policy requires must agree.
     """
-    wanted = Consortium(tuple(sorted(configured)))
-    distinct = len(frozenset(configured)) == len(configured)
-    if not configured or not distinct or not all(MSP_ID.fullmatch(name) for name in configured):
-        raise FLError("FL-CONSORTIUM-UNCONFIGURED", "this chaincode process has no valid list of organisations")
+    wanted = _founders(configured)
     access.check_member(wanted, caller.msp_id)
     stored = state.get(Consortium)
     if stored is None:
@@ -29,14 +26,32 @@ def init(state: Writer, caller: Caller, configured: Sequence[str]) -> Consortium
     return stored
 
 
+def _founders(configured: Sequence[str]) -> Consortium:
+    distinct = len(frozenset(configured)) == len(configured)
+    if not configured or not distinct or not all(MSP_ID.fullmatch(name) for name in configured):
+        raise FLError("FL-CONSORTIUM-UNCONFIGURED", "this chaincode process has no valid list of organisations")
+    return Consortium(tuple(sorted(configured)))
+
+
 def is_counted(state: Writer, members: Consortium, votes: Sequence[str], voter: str) -> bool:
     """Return whether a member's vote has an effect: it is new, or the earlier `votes` have become a majority."""
     return voter not in votes or (members.is_majority(votes) and state.has_level(1))
 
 
 def is_closed(state: Writer) -> bool:
-    """Return whether the consortium has voted to be closed, so that only a majority gives an organisation rights."""
+    """Return whether only a majority gives an organisation rights. Before level 5, that needed a vote."""
+    return has_voted_to_close(state) or state.has_level(5)
+
+
+def has_voted_to_close(state: Writer) -> bool:
+    """Return whether a motion to close the consortium has been carried."""
     return state.has_level(3) and state.get(Closure) is not None
+
+
+def members_or_founders(state: Writer, configured: Sequence[str]) -> Sequence[str]:
+    """Return the consortium's members; before consortium:Init, those that it is configured to write."""
+    stored = state.get(Consortium)
+    return _founders(configured).organisations if stored is None else stored.organisations
 
 
 def read(state: Reader) -> Consortium:

@@ -7,8 +7,8 @@ removes it from the voter's to-do list, and cannot block it.
 ``add`` and ``remove`` change the consortium. ``admit``, ``dismiss`` and ``orderers`` concern Fabric's channel, which
 the contract cannot change: they collect the administrators' signatures for the channel's configuration update.
 
-``close`` is final: from then on, only a majority gives an organisation rights. A writing function cannot list the
-organisations that have registered before, so the motion names those that lose theirs.
+``close`` ends the rights of organisations that registered while the consortium was open, as it was before level 5 until
+this motion. A writing function cannot list them, so the motion names them.
 
 A withdrawal is a vote to remove all members that have withdrawn, and for nothing else.
 """
@@ -264,7 +264,7 @@ def _carry_out(state: Writer, members: Consortium, motion: Motion, withdrawn: tu
 
 def _close(state: Writer, members: Consortium, motion: Motion) -> None:
     """Close the consortium, and end the rights of the motion's outsiders, except those that are members by now."""
-    if not consortium.is_closed(state):
+    if not consortium.has_voted_to_close(state):
         state.put(Closure(motion.request_id))
     for outsider in dict.fromkeys(motion.outsiders):
         if outsider not in members.organisations:

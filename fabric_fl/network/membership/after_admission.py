@@ -1,45 +1,50 @@
-"""Compose the message that is shown after organisations are added, with the commands that give them a vote."""
+"""Make the organisations that `network up` has added members, with the keys that this machine holds."""
 
 from __future__ import annotations
 
-import json
-import shlex
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 
+from fabric_fl._util.command_text import command_line
+from fabric_fl._util.text import listed
+from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.network.consortium import Organisation
-from fabric_fl.network.directory import Home, shown
+from fabric_fl.network.directory import Home
+from fabric_fl.network.membership.joining import connect_as
 from fabric_fl.network.plan import Plan
-from fl_chaincode.records import ADMIT
+from fl_chaincode.records import ADD, ADMIT
 
 
 def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
-    """Return the message that lists the organisations just added to the channel, and how they become voting members.
+    """Register each newcomer and vote to add it, unless the members have admitted it. Return what to tell the user."""
+    with connect_as(home, newcomers[0].name) as ledger:
+        admitted = {motion.subject for motion in ledger.motions() if motion.kind == ADMIT and motion.carried}
+    sentences = [f"New on the channel: {listed([newcomer.name for newcomer in newcomers])}."]
+    for newcomer in (each for each in newcomers if each.msp_id not in admitted):
+        if _add(home, plan, newcomer):
+            sentences.append(f"{newcomer.name} is a member.")
+        else:
+            vote = command_line("consortium", "vote", ADD, newcomer.msp_id)
+            sentences.append(f"{newcomer.name} has no rights until a majority has run `{vote}`.")
+    return " ".join(sentences)
 
-    For each of them, the message has the commands with which it registers and a majority of the members votes for it.
-    No commands are listed for an organisation that the members have already voted to admit.
-    """
-    from hlf.gateway import connect
 
-    with connect(home.organisation(newcomers[0].name)) as gateway:
-        contract = gateway.network(plan.consortium.channel).contract(plan.consortium.chaincode)
-        members = json.loads(contract.evaluate_locally("consortium:Read"))["organisations"]
-        motions = json.loads(contract.evaluate_locally("consortium:Motions"))
-    admitted = {motion["subject"] for motion in motions if motion["kind"] == ADMIT and motion["carried"]}
-    folders = {organisation.msp_id: home.organisation(organisation.name) for organisation in plan.organisations}
+def _add(home: Home, plan: Plan, newcomer: Organisation) -> bool:
+    """Let this machine's members vote for a newcomer, and return whether they were a majority."""
+    with _registered(home, newcomer) as ledger:
+        members = ledger.consortium().organisations
+        request = ledger.request_for(ADD, newcomer.msp_id)
+    for voter in (each for each in plan.organisations if each.msp_id in members):
+        with suppress(LedgerRefused), _registered(home, voter) as ledger:  # A suspended member cannot vote.
+            if ledger.vote_on_motion(request, ADD, newcomer.msp_id).carried:
+                return True
+    return newcomer.msp_id in members
 
-    def command(msp_id: str, *words: str) -> str:
-        return f"  {shlex.join(('fabric-fl', *words, '--profile', shown(folders[msp_id])))}"
 
-    lines = [
-        f"New on the channel: {', '.join(newcomer.name for newcomer in newcomers)}. A newcomer can train, validate "
-        "and vote once it has registered, and a majority has voted for it:"
-    ]
-    uninvited = [newcomer for newcomer in newcomers if newcomer.msp_id not in admitted]
-    if not uninvited:
-        return f"New on the channel: {', '.join(newcomer.name for newcomer in newcomers)}."
-    for newcomer in uninvited:
-        vote = ("consortium", "vote", "add", newcomer.msp_id, "--request-id", f"{newcomer.name}-joins")
-        lines.append(command(newcomer.msp_id, "participant", "register", f"Company {newcomer.name}"))
-        lines += [command(member, *vote) for member in members[: len(members) // 2 + 1]]
-        members.append(newcomer.msp_id)  # the next one needs a majority that counts this one
-    return "\n".join(lines)
+@contextmanager
+def _registered(home: Home, organisation: Organisation) -> Iterator[FLLedger]:
+    """Yield an organisation's ledger. A vote needs a registration, so one that has none gets its folder's name."""
+    with connect_as(home, organisation.name) as ledger:
+        if organisation.msp_id not in (each.msp_id for each in ledger.participants()):
+            ledger.register(organisation.name)
+        yield ledger

@@ -6,16 +6,28 @@ import shlex
 import pytest
 from specifications import specification
 
+from fl_chaincode.governance import consortium
+
 MISTAKE = ("tokens", "issue", "Org2MSP", 90_000, "--request-id", "grant")
 CLOSE = ("consortium", "vote", "close")
 
 
 @pytest.fixture
-def shop(chain, clients):
-    """An organisation of the channel that has registered, and is no member."""
-    client = chain.client("ShopMSP")
-    client.register("Shop")
-    return client
+def register_while_open(chain, monkeypatch):
+    """Register an organisation that is no member under the rules of 0.10.0, and return its client."""
+
+    def register():
+        with monkeypatch.context() as earlier:
+            earlier.setattr(consortium, "is_closed", consortium.has_voted_to_close)
+            (client := chain.client("ShopMSP")).register("Shop")
+        return client
+
+    return register
+
+
+@pytest.fixture
+def shop(register_while_open, clients):
+    return register_while_open()
 
 
 def test_a_mistaken_vote_for_tokens_is_withdrawn_with_the_command_that_the_conflict_names(call, clients):
@@ -56,14 +68,26 @@ def test_closing_names_the_outsiders_to_each_voter_and_ends_their_rights(call, c
     assert "and end the rights of Shop (ShopMSP): for it are Hospital 1" in call(*CLOSE).stdout
     what, _, command = call("todo", organisation=2).stdout.splitlines()[:3]
     assert what == "You may: vote to close the consortium, and end the rights of Shop (ShopMSP)."
-    assert "closed" not in call("consortium", "show").stdout
 
     assert call(*shlex.split(command)[1:], organisation=2).stdout.endswith("; carried.\n")
 
     assert shop.participant("ShopMSP").status == "suspended"
-    assert json.loads(call("consortium", "show", "--json").stdout)["closed"]
     assert call(*CLOSE, organisation=3).stdout.endswith("; carried.\n")
     assert len(shop.motions()) == 1
+
+
+def test_todo_names_an_active_organisation_that_no_majority_has_admitted(call, chain, clients, shop):
+    chain.client("WaitingMSP").register("Waiting")
+    chain.client("TrainerMSP").register("Trainer")
+    for voter in ("Org1MSP", "Org2MSP"):
+        clients[voter].vote_on_motion("train", "reinstate", "TrainerMSP")
+
+    said = call("todo").stdout
+
+    assert "No majority has admitted Shop (ShopMSP), which can still take part." in said
+    for number in (1, 2):
+        call(*CLOSE, organisation=number)
+    assert "No majority has admitted" not in call("todo").stdout
 
 
 def test_closing_spares_a_guest_even_if_another_members_motion_names_it(call, chain, clients):
@@ -75,13 +99,13 @@ def test_closing_spares_a_guest_even_if_another_members_motion_names_it(call, ch
     for number in (1, 2):
         call(*CLOSE, organisation=number)
 
-    assert clients["Org1MSP"].is_closed()
+    assert [motion.carried for motion in clients["Org1MSP"].motions() if motion.kind == "close"] == [False, True]
     assert clients["Org1MSP"].participant("GuestMSP").status == "active"
 
 
-def test_the_last_voter_learns_of_an_organisation_that_registered_during_the_vote(call, chain, clients):
+def test_the_last_voter_learns_of_an_organisation_that_registered_during_the_vote(call, register_while_open, clients):
     call(*CLOSE)
-    chain.client("ShopMSP").register("Shop")
+    register_while_open()
 
     said = call(*CLOSE, "--request-id", "close-consortium", organisation=2).stdout
 
@@ -89,9 +113,8 @@ def test_the_last_voter_learns_of_an_organisation_that_registered_during_the_vot
 
 
 def test_a_removed_member_of_a_closed_consortium_learns_how_to_get_rights(call, clients):
-    for words in (CLOSE, ("consortium", "vote", "remove", "Org3MSP")):
-        for number in (1, 2):
-            call(*words, organisation=number)
+    for number in (1, 2):
+        call("consortium", "vote", "remove", "Org3MSP", organisation=number)
 
     for words in (("participant", "register", "Hospital 3"), ("todo",)):
         assert (

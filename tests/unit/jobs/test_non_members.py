@@ -22,8 +22,9 @@ def said():
 @pytest.fixture
 def network(tmp_path, said):
     with network_in_memory(tmp_path, said) as network:
-        for name in ("North", "South"):
-            network[name].ledger.vote_on_motion("no-vote", "remove", "Org3MSP")
+        for kind in ("remove", "reinstate"):
+            for name in ("North", "South"):
+                network[name].ledger.vote_on_motion(kind, kind, "Org3MSP")
         yield network
 
 
@@ -77,3 +78,14 @@ def test_a_closed_consortiums_default_trainers_omit_the_outsider(north, said, ne
 
     assert north.create_task("next", MODEL).trainers == ("Org1MSP", "Org2MSP")
     assert "FL-WARN-NOT-MEMBER" not in [each.code for each in said]
+
+
+def test_a_program_that_registers_an_outsider_is_told_that_it_waits_for_a_vote(said, network):
+    network["East"].register("East")
+    assert not said
+    for name in ("North", "South"):
+        network[name].ledger.vote_to_close()
+
+    network["East"].register("East")
+
+    assert ["consortium vote add Org3MSP" in each for each in said if each.code == "FL-WARN-NOT-MEMBER"] == [True]

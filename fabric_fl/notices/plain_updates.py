@@ -3,5 +3,5 @@
 fabric-fl's own store serves it only within its task (`network/store/update_readers.py`). Other stores enforce nothing.
 """
 
-PLAIN_READERS = "the task's trainers and validators and anyone who can open their buckets or shared folders"
+PLAIN_READERS = "the trainers, the validators and anyone who can open their buckets or shared folders"
 WHO_READS_PLAIN = f"{PLAIN_READERS} can read each update"

@@ -3,7 +3,9 @@
 import json
 import os
 from collections.abc import Mapping, Sequence
+from functools import partial
 from typing import Any
+from unittest import mock
 
 import pytest
 from hypothesis import settings
@@ -123,16 +125,14 @@ class Scenario:
         active = [member for member in members if self.read("participants:Read", member)["status"] == ACTIVE]
         return [self.call(voter, "consortium:Vote", order) for voter in active[: len(members) // 2 + 1]][-1]
 
-    def add_trainer_without_vote(self, who: str) -> None:
-        self.call(who, "participants:Register", {"name": who})
-        self.carry("reinstate", who, f"for-{who.lower()}")
+    def add_non_member(self, who: str, name: str) -> None:
+        """Register an organisation while the consortium is still open, so that it has rights, but no vote."""
+        self.call_at_level(4, who, "participants:Register", {"name": name})
 
     def call_at_level(self, level: int, who: str, function: str, *arguments: Any) -> Any:
         """Submit a call as it was endorsed before an upgrade."""
-        state, encoded = self.ledger.state(), [argument(value) for value in arguments]
-        outcome = dispatch(state, caller(who), function, encoded, self.ledger.consortium, level=level)
-        assert self.ledger.commit(Transaction(outcome, state)) == [True]
-        return json.loads(outcome.payload)
+        with mock.patch("fl_chaincode.memory.dispatch", partial(dispatch, level=level)):
+            return self.call(who, function, *arguments)
 
     def leave_traces_of_trouble(self) -> None:
         """Leave the records that no task writes: a tally, a changed profile, an objection, a dismissal, an outsider."""

@@ -47,7 +47,7 @@ class DrawnTask(Scenario):
         self.ledger, self.last, self.losses = MemoryLedger(self.organisations), None, {}
         self.call(ORG1, "consortium:Init")
         for organisation in self.organisations:
-            self.call(organisation, "participants:Register", {"name": organisation})
+            self.add_non_member(organisation, organisation)
         self.scale = random.choice((5, 1000, 10**6, 10**6, 2 * 10**12))
         self.quality = {who: random.choice((-1, 0, 1, 2, 2, 2, 3, 9)) for who in self.organisations}
         self.task = self.create(**self._settings(rule, groups))

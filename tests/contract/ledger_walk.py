@@ -46,6 +46,9 @@ class Walk:
         self.reached: set[tuple[str, str]] = set()
         self.block(Block(((FOUNDERS[0], "consortium:Init"),)))
         self.block(Block(tuple((who, "participants:Register", {"name": who}) for who in ORGANISATIONS[:4])))
+        fourth = {"request_id": "fourth", "kind": "reinstate", "subject": ORGANISATIONS[3]}
+        for voter in FOUNDERS[:2]:
+            self.block(Block(((voter, "consortium:Vote", fourth),)))
         for number, who in enumerate(ORGANISATIONS[:4]):
             order = {"request_id": f"start{number}", "to": who, "amount": 500}
             self.block(Block(((FOUNDERS[0], "tokens:Issue", order),)))

@@ -178,6 +178,8 @@ class Members:
             if self.living(subject) and not self.frozen(subject):
                 self.only_dismissed.add(subject)
                 self.set_status(subject, SUSPENDED, "consortium")
+        elif kind == "admit" and subject in self.outsiders:
+            self.carry("reinstate", subject)
         elif kind == "cancel":
             self.end_by_force(subject)
         elif kind == "close":

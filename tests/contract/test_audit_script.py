@@ -48,7 +48,7 @@ def played(draw, rule, largest, groups=0):
     scoring = {"rule": rule, "cap_percent": draw.choice((110, 200))}
     budget = 0 if rule == "none" else draw.choice((1000, MAX_INTEGER - draw.randrange(100)))
     for trainer in sorted({*trainers} - {*validators}):
-        scenario.call(trainer, "participants:Register", {"name": trainer})
+        scenario.add_non_member(trainer, trainer)
     scenario.create(
         trainers=trainers,
         validators=validators,

@@ -35,8 +35,8 @@ CALLERS = {
 def scenario() -> Scenario:
     scenario = Scenario()
     scenario.create()
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
-    scenario.call(ORG5, "participants:Register", {"name": "elsewhere"})
+    scenario.add_non_member(ORG4, "outside")
+    scenario.add_non_member(ORG5, "elsewhere")
     scenario.plant(Consortium((ORG1, ORG2, ORG3, ORG5), changes=1))
     scenario.create(id="another", validators=[ORG1, ORG2, ORG5])
     scenario.create(id="waiting", start="joined")

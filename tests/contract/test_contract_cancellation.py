@@ -99,7 +99,7 @@ def test_q_validators_cancel_and_fewer_do_not(scenario):
 def test_cancelling_needs_the_creators_coordinator_role_or_a_validators_validator_role(scenario):
     scenario.refused("FL-CALLER-ROLE", caller(ORG1, "validator"), "tasks:Cancel", TASK)
     scenario.refused("FL-CALLER-ROLE", caller(ORG2, "coordinator"), "tasks:Cancel", TASK)
-    scenario.call(ORG4, "participants:Register", {"name": "x"})
+    scenario.add_non_member(ORG4, "x")
     scenario.refused("FL-TASK-OUTSIDE", ORG4, "tasks:Cancel", TASK)
     scenario.call(caller(ORG1, "coordinator"), "tasks:Cancel", TASK)
     scenario.call(ORG1, "tasks:Cancel", TASK)

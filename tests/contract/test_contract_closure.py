@@ -121,7 +121,7 @@ def test_an_outsider_cannot_lock_an_offer_create_a_task_or_stall_one(market, out
     assert market.call(ORG1, "offers:Withdraw", "s")["status"] == "withdrawn"
 
 
-@pytest.mark.parametrize(("kind", "votes"), [("add", True), ("reinstate", False)])
+@pytest.mark.parametrize(("kind", "votes"), [("add", True), ("reinstate", False), ("admit", False)])
 def test_one_motion_gives_an_outsider_rights(market, outsider, kind, votes):
     market.carry(kind, outsider)
 

@@ -11,7 +11,7 @@ def crowd(count: int = 64) -> Scenario:
     scenario = Scenario()
     trainers = [f"Trainer{i:02d}MSP" for i in range(count)]
     for trainer in trainers:
-        scenario.call(trainer, "participants:Register", {"name": trainer})
+        scenario.add_non_member(trainer, trainer)
     scenario.call(ORG1, "tasks:Create", specification(trainers=trainers, k=count, max_examples=100))
     return scenario
 

@@ -105,7 +105,7 @@ def test_only_active_members_of_the_consortium_with_a_majority_quorum_are_electe
 
     refused("FL-TASK-QUORUM", [ORG1, ORG2, ORG4, ORG5], 2)
     refused("FL-TASK-QUORUM", [ORG1, ORG2], 3)
-    scenario.call("OtherMSP", "participants:Register", {"name": "outside"})
+    scenario.add_non_member("OtherMSP", "outside")
     refused("FL-CONSORTIUM-OUTSIDE", [ORG1, "OtherMSP"], 2)
     scenario.call(ORG4, "participants:Suspend")
     refused("FL-PARTICIPANT-INACTIVE", [ORG1, ORG4], 2)

@@ -278,7 +278,7 @@ def finished() -> tuple:
 
 def outsider() -> Scenario:
     scenario = fresh()
-    scenario.add_trainer_without_vote(ORG4)
+    scenario.add_non_member(ORG4, "x")
     return scenario
 
 

@@ -31,7 +31,7 @@ class Masked(Scenario):
     def __init__(self, trainers: list[str] = THREE, groups: int = 1, joining: int = 6, **changes: Any) -> None:
         super().__init__(3)
         for trainer in trainers[3:]:
-            self.call(trainer, "participants:Register", {"name": trainer})
+            self.add_non_member(trainer, trainer)
         self.create(**masked(trainers, groups, **changes))
         for trainer in trainers[:joining]:
             self.call(trainer, "masks:Join", TASK, key_of(trainer))
@@ -275,7 +275,7 @@ def test_a_rehearsal_is_written_once_and_its_secrets_follow():
 def test_the_same_trainers_have_the_same_groups_in_every_task_of_the_newest_version():
     scenario = Scenario(3)
     for member in SIX[3:]:
-        scenario.call(member, "participants:Register", {"name": member})
+        scenario.add_non_member(member, member)
     dealt = {}
     for name in ("t1", "another", "cancer-3"):
         task = scenario.create(id=name, **masked(SIX, masking={"groups": 2, "v": 2}))

@@ -21,7 +21,7 @@ def claim(scenario: Scenario, **changes) -> dict:
 
 
 def test_an_organisation_outside_the_task_can_validate_its_model(scenario):
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
+    scenario.add_non_member(ORG4, "outside")
     signed = scenario.call(ORG4, "validations:Submit", TASK, claim(scenario))
     assert signed == {**claim(scenario), "schema": 1, "task": TASK, "participant": ORG4}
     assert scenario.read("validations:List", TASK) == [signed]

@@ -11,7 +11,7 @@ def order(kind: str, subject: str, request: str = "m") -> dict[str, str]:
 @pytest.fixture
 def scenario() -> Scenario:
     scenario = Scenario()
-    scenario.call_at_level(4, ORG4, "participants:Register", {"name": "fourth"})  # active, but no member
+    scenario.add_non_member(ORG4, "fourth")
     return scenario
 
 

@@ -49,7 +49,7 @@ def test_a_message_name_that_does_not_belong_to_its_author_is_rejected(name):
 
 def test_an_organisation_that_is_no_party_cannot_post():
     scenario = Crossed()
-    scenario.call(ORG5, "participants:Register", {"name": ORG5})
+    scenario.add_non_member(ORG5, ORG5)
     scenario.refused("FL-ROUND-UNSELECTED", ORG5, "exchanges:Post", TASK, 1, 1, messages())
 
 

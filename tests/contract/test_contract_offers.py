@@ -117,7 +117,7 @@ def test_a_majority_ends_a_taken_offer_either_way(market, outcome, after):
 
 
 def test_only_taken_offers_are_voted_on_and_only_by_the_consortium(market):
-    market.call(ORG4, "participants:Register", {"name": "outside"})
+    market.add_non_member(ORG4, "outside")
     made(market)
     market.refused("FL-OFFER-STATUS", ORG3, "offers:Vote", ORG1, "s", "cancel")
     market.refused("FL-OFFER-STATUS", ORG3, "offers:Decide", ORG1, "s", "cancel")

@@ -151,7 +151,7 @@ def test_votes_for_different_outcomes_make_no_majority_together(market):
 
 
 def test_only_the_consortium_votes_and_only_on_what_has_not_ended(market):
-    market.call(ORG4, "participants:Register", {"name": "outside"})
+    market.add_non_member(ORG4, "outside")
     market.refused("FL-ORDER-UNKNOWN", ORG3, "orders:Vote", ORG1, "o", "settle")
     market.ordered()
     market.refused("FL-CONSORTIUM-OUTSIDE", ORG4, "orders:Vote", ORG1, "o", "settle")

@@ -186,7 +186,7 @@ def test_a_masked_update_is_charged_and_a_group_trains_whole_or_not_at_all():
 def test_a_private_task_needs_a_purpose_valid_noise_and_every_trainers_privacy_budget():
     scenario = Private()
     for who in (ORG4, ORG5):
-        scenario.call(who, "participants:Register", {"name": who})
+        scenario.add_non_member(who, who)
         scenario.declare(who, purpose="credit")
     error = scenario.refused("FL-PRIVACY-UNKNOWN", ORG1, "tasks:Create", another(trainers=[ORG1, ORG2, ORG4]))
     assert "Org4MSP has no privacy budget for credit" in str(error)

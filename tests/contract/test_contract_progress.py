@@ -44,7 +44,7 @@ class Consortium(Scenario):
         self.other = ORGANISATIONS[members] if is_guest else self.organisations[-1]
         self.attempts = ATTEMPTS
         trainers = [*self.honest, self.other]
-        self.call(self.other, "participants:Register", {"name": "other"})
+        self.add_non_member(self.other, "other")
         for who in trainers:
             self.declare(who)
             self.call(who, "privacy:Declare", {"purpose": "sepsis", "epsilon": "100", "delta": "0.00001"})

@@ -70,7 +70,7 @@ def state() -> dict[str, bytes]:
         for organisation in scenario.organisations:
             key = {"public": H(organisation)[:62] + "00", "num_examples": 1}
             scenario.call(organisation, "masks:Join", f"study-{number}", key, number)
-    scenario.call(ORG4, "participants:Register", {"name": "x"})
+    scenario.add_non_member(ORG4, "x")
     scenario.create(id="crossing", **crossing())
     joins(scenario, "crossing")
     scenario.call(ORG1, "exchanges:Post", "crossing", 1, 1, shared(ORG1, task="crossing"))

@@ -21,7 +21,7 @@ class Living(Scenario):
 
     def __init__(self) -> None:
         super().__init__(3)
-        self.call(ORG4, "participants:Register", {"name": "St. Lukas"})
+        self.add_non_member(ORG4, "St. Lukas")
         self.create(**masked(model=model(3), **STUDY))
         for trainer in THREE:
             self.join(trainer, TASK)

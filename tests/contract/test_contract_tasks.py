@@ -177,13 +177,13 @@ def test_a_missing_or_surplus_field_is_refused_in_every_part(scenario, part):
 
 
 def test_validators_must_be_members_of_the_consortium(scenario):
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
+    scenario.add_non_member(ORG4, "outside")
     spec = specification(validators=[ORG1, ORG2, ORG4])
     scenario.refused("FL-CONSORTIUM-OUTSIDE", ORG1, "tasks:Create", spec)
 
 
 def test_a_trainer_outside_the_consortium_may_take_part(scenario):
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
+    scenario.add_non_member(ORG4, "outside")
     assert scenario.create(trainers=[ORG1, ORG2, ORG4])["trainers"] == [ORG1, ORG2, ORG4]
 
 

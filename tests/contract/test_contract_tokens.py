@@ -60,7 +60,7 @@ def test_the_same_request_with_other_content_is_refused(scenario):
 
 
 def test_only_the_consortium_issues(scenario):
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
+    scenario.add_non_member(ORG4, "outside")
     scenario.refused("FL-CONSORTIUM-OUTSIDE", ORG4, "tokens:Issue", issue())
     scenario.refused("FL-CALLER-ROLE", caller(ORG1, "coordinator,trainer"), "tokens:Issue", issue())
 
@@ -144,7 +144,7 @@ def test_nothing_is_paid_to_an_organisation_that_is_not_registered(scenario):
 
 
 def test_balances_are_separate_if_one_msp_id_is_a_prefix_of_another(scenario):
-    scenario.call("Org1MSP.eu", "participants:Register", {"name": "longer"})
+    scenario.add_non_member("Org1MSP.eu", "longer")
     scenario.mint("Org1MSP.eu", 5)
     assert (scenario.balance(ORG1), scenario.balance("Org1MSP.eu")) == (0, 5)
 

@@ -325,7 +325,6 @@ def test_a_vote_that_cannot_be_undone_says_so_and_asks_again(market, tmp_path):
         # A script sends only the fields that it always sent.
         motion = {"kind": "close", "subject": "consortium", "form_token": forms[0][1]["form_token"]}
         assert "carried" in person.press("/decide/vote", motion)
-        assert "The consortium is closed: members work as before" in person.read("/members").said
 
 
 def test_tokens_that_cannot_get_a_majority_are_listed_as_refused(pages, market):

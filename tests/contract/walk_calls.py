@@ -149,6 +149,9 @@ class Calls(RoundCalls):
         votes: list[Call] = [
             (organisation, "consortium:Vote", order) for organisation in WHO if organisation in self.model.members
         ]
+        if kind == "remove" and self.made % 3:  # Most removed members go on training, without a vote.
+            back = {"request_id": self.request("m"), "kind": "reinstate", "subject": subject}
+            votes += [(voter, function, back) for voter, function, _ in votes if voter != subject]
         return [*votes, (subject, "participants:Reinstate")]
 
     def motion_call(self, who: str) -> Call:

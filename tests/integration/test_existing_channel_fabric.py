@@ -21,6 +21,7 @@ from soft_hsm import PIN, needs_softhsm, new_token
 from waiting import wait_for
 
 import fabric_fl as fl
+from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 from hlf.gateway.orderer import ordered_height
@@ -163,6 +164,32 @@ def test_the_audit_and_the_models_proof_hold(network, banks, trained, task):
         (ROOT / "tests/vectors/bank_network.tar.xz").write_bytes(
             lzma.compress((nord.folder / "short.tar").read_bytes())
         )
+
+
+def test_the_insurer_registers_and_can_neither_train_nor_create_a_task_nor_read_an_update(
+    network, variables, banks, trained, tmp_path
+):
+    _, *files = steps("5")
+    enrol = steps("Your company's own CA")[0].replace("OU=client", "OU=Client")
+    write_records(tmp_path, 9)
+    with Shell(tmp_path, variables) as shell:
+        shell.run(f". {network.folder}/Insurer/env; STORES={{}}")
+        shell.run("".join([enrol, *files]))
+        registered = shell.run("fabric-fl participant register Insurer --profile hospital").out
+    model = describe_mlp([2, 1])
+
+    assert "has no rights until a majority runs `fabric-fl consortium vote add InsurerMSP`" in registered
+    with fl.connect(banks["See"].folder / "hospital") as see, fl.connect(tmp_path / "hospital") as insurer:
+        wait_for(lambda: len(see.ledger.participants()) == 4)
+        assert see.create_task("next", model, masking=False).trainers == ("BergMSP", "NordMSP", "SeeMSP")
+        with pytest.raises(fl.FabricFLError, match=r"FL-TASK-OUTSIDE|FL-PARTICIPANT-INACTIVE|neither"):
+            insurer.train("next", tmp_path / "records.npz", wait=True)
+        see.ledger.cancel_task("next")
+        with pytest.raises(fl.FabricFLError, match="the consortium is closed"):
+            insurer.create_task("own", model, masking=False)
+        with pytest.raises(fl.FabricFLError, match="FL-BLOB-REFUSED"):
+            insurer.updates("risk", ROUNDS)["See"]
+        assert see.updates("risk", ROUNDS)["Berg"]
 
 
 def test_the_pages_profile_lets_a_store_ask_the_orderer(banks, trained):

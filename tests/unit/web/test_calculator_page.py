@@ -19,7 +19,7 @@ def pages(tmp_path_factory):
     scenario, store = RecordedScenario(), BlobStore(folder / "store")
     commit(scenario.ledger, store, "risk", *study("logistic", columns=["age", "stage"]))
     commit(scenario.ledger, store, "sooner", *study("cox", time="days", columns=["age"]))
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
+    scenario.add_non_member(ORG4, "outside")
     model = scenario.read("models:Latest", "risk")["digest"]
     for number, pairs in ((1, 84), (2, 76)):
         scenario.call(ORG4, "validations:Submit", "risk", validation(number=number, model=model, pairs=pairs))

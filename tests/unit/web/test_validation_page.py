@@ -21,7 +21,7 @@ def pages(tmp_path_factory):
     folder = tmp_path_factory.mktemp("pages")
     scenario = RecordedScenario()
     commit(scenario.ledger, BlobStore(folder / "store"), "risk", *study("logistic", columns=["age", "stage"]))
-    scenario.call(ORG4, "participants:Register", {"name": "outside"})
+    scenario.add_non_member(ORG4, "outside")
     organisation = Organization.create("org4", ORG4, client_attributes=ATTRIBUTES)
     with ServedPages(scenario.ledger, folder, organisation, signs=True, desk=Workspace(folder)) as served:
         served.files = TableStore(Workspace(folder))

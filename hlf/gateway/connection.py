@@ -15,6 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
 from hlf.gateway.failover import FailoverChannel
+from hlf.gateway.forks import prepare_connection
 from hlf.gateway.gateway import Gateway
 from hlf.gateway.signable import Sign
 from hlf.gateway.timeouts import Timeouts
@@ -112,6 +113,7 @@ def open_channel(endpoint: Endpoint, *, attempt_ms: int = _ATTEMPT_MS) -> grpc.C
         endpoint: The server's address and TLS settings.
         attempt_ms: Milliseconds that gRPC allows for one attempt to connect.
     """
+    prepare_connection()
     route = grpc_options(endpoint.address, os.environ)
     options: list[tuple[str, int | str]] = [*_OPTIONS, ("grpc.min_reconnect_backoff_ms", attempt_ms), *route.items()]
     if endpoint.tls_ca_certs is None:

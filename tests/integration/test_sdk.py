@@ -342,6 +342,29 @@ def test_closing_does_not_wait_for_forked_workers():
     subprocess.run([sys.executable, "-c", FORKING], check=True, timeout=240)
 
 
+CONNECTING_FORK = """
+import multiprocessing, os, time, grpc, fabric_fl as fl
+
+def threads_and_remedy(profile):
+    time.sleep(0.3)
+    try:
+        fl.connect(profile)
+    except fl.FabricFLError as error:
+        return len(os.listdir("/proc/self/task")), error.code, "spawn" in error.remedy
+
+with fl.local_network(["North"]) as network, multiprocessing.get_context("fork").Pool(1) as pool:
+    print(*pool.apply(threads_and_remedy, [network["North"].profile]))
+"""
+
+
+def test_a_fork_gets_no_threads_of_grpc_and_cannot_connect(monkeypatch):
+    monkeypatch.delenv("GRPC_ENABLE_FORK_SUPPORT", raising=False)
+
+    printed = subprocess.check_output([sys.executable, "-c", CONNECTING_FORK], text=True, timeout=240)
+
+    assert printed.split() == ["1", "FL-PROCESS-FORKED", "True"]
+
+
 ENDLESS = """
 import signal, numpy as np, fabric_fl as fl
 from fabric_fl.learning import describe_mlp

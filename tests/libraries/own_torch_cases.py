@@ -1,7 +1,6 @@
 """Own code with PyTorch."""
 
 import copy
-import os
 import runpy
 import weakref
 from types import SimpleNamespace
@@ -333,17 +332,6 @@ def test_the_own_pytorch_example_runs(capsys, caplog):
     lines = capsys.readouterr().out.splitlines()
     assert [line.partition(",")[0] for line in lines] == ["model 1", "model 2", "model 3"]
     assert float(lines[-1].split()[-1]) > 0.75
-
-
-def test_the_error_for_a_loaders_dead_worker_names_grpcs_variable(tmp_path, monkeypatch):
-    monkeypatch.delenv("GRPC_ENABLE_FORK_SUPPORT", raising=False)
-    loader = DataLoader(TensorDataset(X, Y), num_workers=1, worker_init_fn=lambda _: os._exit(1))
-    model = nn.Linear(4, 2)
-
-    with pytest.raises(RuntimeError, match="DataLoader worker") as raised:
-        OwnTask(tmp_path, model).update((X, Y), model=model, fit=lambda model, job: list(loader))
-
-    assert "GRPC_ENABLE_FORK_SUPPORT=0" in raised.value.__notes__[0]
 
 
 @pytest.mark.parametrize("calls_original", [True, False])

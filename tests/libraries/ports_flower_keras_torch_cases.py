@@ -30,7 +30,6 @@ def test_jobs_with_pytorch_and_keras_3_open_no_socket(machine):
 
 
 def test_only_a_loaders_workers_and_torchrun_add_sockets(machine, monkeypatch):
-    monkeypatch.setenv("GRPC_ENABLE_FORK_SUPPORT", "0")
     monkeypatch.setenv("GLOO_SOCKET_IFNAME", "lo")
     machine.network_up(1)
     machine.run_jobs("with_loader", "create_for_torch")

@@ -11,7 +11,6 @@ from fabric_fl.learning.datasets.holdout import HoldoutMemory
 from fabric_fl.learning.local_state import LocalState
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fabric_fl.learning.own_code.updates import RoundUpdates, Updates, UpdateSource, no_updates
-from fabric_fl.learning.torch.loader_workers import DEAD_WORKER_REMEDY, is_dead_worker
 
 
 @dataclass(frozen=True)
@@ -44,8 +43,6 @@ class Site:
         except Exception as error:
             if function == "fit" and re.search(r"\bJob\b", str(error)):  # It may have taken the job for its data.
                 error.add_note("`fit(model, job)` gets a `Job` with the round's settings. Your data are `job.data`.")
-            if is_dead_worker(error):
-                error.add_note(DEAD_WORKER_REMEDY)
             error.add_note(
                 f"This happened in `{function}` of {self.name}. The same call of `train` continues the task."
             )

@@ -15,7 +15,6 @@ from fabric_fl.learning.datasets.holdout import HoldoutFraction
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
 from fabric_fl.learning.torch.distributed import world_size
-from fabric_fl.learning.torch.loader_workers import dead_worker_error, is_dead_worker
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.learning.torch.sampling import loader_like, sampled_examples
 
@@ -220,8 +219,6 @@ class TorchData:
 
     def _unreadable_batch_error(self, numbers: Array, error: Exception) -> DataError:
         """Return the error that names the example for which a batch cannot be made."""
-        if is_dead_worker(error):
-            return dead_worker_error(error)
         shapes: dict[int, str] = {}
         for number in numbers.tolist():
             try:

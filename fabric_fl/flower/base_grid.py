@@ -44,7 +44,9 @@ class BaseGrid(Grid):
     def push_messages(self, messages: Iterable[Message]) -> Iterable[str]:
         raise own_messages_error()
 
-    def pull_messages(self, message_ids: Iterable[str]) -> Iterable[Message]:
+    def pull_messages(
+        self, reply_to_message_ids: Iterable[str] | None = None, *, message_ids: Iterable[str] | None = None
+    ) -> Iterable[Message]:
         raise own_messages_error()
 
     def set_run(self, run: Any) -> None:

@@ -10,7 +10,8 @@ from typing import Any, NamedTuple
 
 from flwr.app import ArrayRecord, Message
 from flwr.server.strategy import FedAvg as ClassicFedAvg
-from flwr.serverapp.strategy import FedAvg, Strategy
+from flwr.serverapp import Grid
+from flwr.serverapp.strategy import FedAvg, Strategy, strategy_utils
 
 from fabric_fl.flower.messages import parameters_of, record_from, weight_of
 from fabric_fl.flower.strategies import parts_of
@@ -65,6 +66,29 @@ def intercepting_start(on_start: Callable[[Strategy, dict[str, Any]], None]) -> 
 
     with replaced(Strategy, "__getattribute__", attribute):
         yield
+
+
+@contextmanager
+def sending_through_grid() -> Iterator[None]:
+    """Make a strategy's `start` call its grid's `send_and_receive`, as it does in older versions of flwr.
+
+    Newer ones have a function that polls for a reply from every node, and a task's grid reaches only this process's
+    nodes. Its code is replaced, not its name, because an app with a copy of Flower's `start` has already imported it.
+    """
+    polling = getattr(strategy_utils, "send_and_receive", None)
+    if polling is None:
+        yield
+        return
+
+    def send_and_receive(grid: Grid, messages: Iterable[Message], timeout: float) -> list[Message]:
+        return list(grid.send_and_receive(messages, timeout=timeout))
+
+    own = polling.__code__
+    polling.__code__ = send_and_receive.__code__
+    try:
+        yield
+    finally:
+        polling.__code__ = own
 
 
 @contextmanager

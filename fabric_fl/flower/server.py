@@ -19,7 +19,7 @@ from fabric_fl.flower.classic import is_classic, run_classic
 from fabric_fl.flower.differences import AppResult, log_difference
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.grid import LedgerGrid, Part, TaskEnded
-from fabric_fl.flower.hooks import SERVER_NODE, allow_messages, intercepting_start
+from fabric_fl.flower.hooks import SERVER_NODE, allow_messages, intercepting_start, sending_through_grid
 from fabric_fl.flower.project import PAIR, App, Project
 from fabric_fl.flower.run_config import RunConfig
 from fabric_fl.learning.interruption import warn_of_running_call
@@ -55,6 +55,7 @@ def serve(server: Any, app: App, config: RunConfig, part: Part) -> AppResult:
         inbox = Path(undo.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-", ignore_cleanup_errors=True)))
         grid = LedgerGrid(app, config, part, inbox, undo)
         allow_messages(grid.run_id)
+        undo.enter_context(sending_through_grid())
         context, history = Context(grid.run_id, SERVER_NODE, {}, RecordDict(), dict(config.values)), None
         try:
             with intercepting_start(grid.on_start), grid.job.servers_turn(), _ending_with_the_task(grid):

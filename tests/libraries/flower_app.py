@@ -3,6 +3,7 @@
 import importlib.util
 from contextlib import chdir, suppress
 from types import SimpleNamespace
+from uuid import uuid4
 
 import numpy as np
 from flwr.app import Context, RecordDict
@@ -231,6 +232,15 @@ class PlainGrid:
     def send_and_receive(self, messages, timeout=None):
         copies = [type(each)(metadata=each.metadata, content=RecordDict(dict(each.content))) for each in messages]
         return [self.client(each, self.contexts[each.metadata.dst_node_id]) for each in copies]
+
+    def push_messages(self, messages):
+        for each in messages:
+            vars(each.metadata)["_message_id"] = uuid4().hex  # as Flower's own grids do
+        self.replies = self.send_and_receive(messages)
+        return [each.metadata.message_id for each in messages]
+
+    def pull_messages(self, message_ids):
+        return [each for each in self.replies if each.metadata.reply_to_message_id in message_ids]
 
 
 def as_script(app):

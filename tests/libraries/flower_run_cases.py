@@ -166,6 +166,21 @@ def test_after_the_tasks_stop_the_server_app_saves_the_last_model(tmp_path):
     ]
 
 
+def test_a_copy_of_flowers_start_gives_flowers_models(tmp_path):
+    copied = "    start = copied_start\n\n    def configure_train("
+    copying = """
+import types
+start = FedAvg.start
+copied_start = types.FunctionType(start.__code__, dict(start.__globals__), "start", start.__defaults__)
+
+class Mine("""
+    app = write_app(tmp_path / "app", changes=[("    def configure_train(", copied), ("\nclass Mine(", copying)])
+
+    fl.flower.run(app, nodes=3)
+
+    assert_same(saved(Path.cwd()), flowers(app, 3))
+
+
 def test_a_server_app_that_fails_in_an_empty_round_still_gives_the_tasks_result(tmp_path):
     strict = """
     def start(self, grid, initial_arrays, num_rounds, train_config, **_):

@@ -87,7 +87,7 @@ class _AnyRecords(RecordDict):
         return super().__getitem__(name)
 
     def get(self, name: str, default: Any = None) -> Any:
-        return self[name] if name in self else default  # noqa: SIM401 - This is `get`.
+        return self[name] if name in self else default
 
     @property
     def array_records(self) -> Any:

@@ -71,4 +71,5 @@ def disturbed(weights: Array) -> Array:
 @cache
 def _repeating_numbers() -> Array:
     drawn = hashlib.shake_256(b"fl/probe/v1").digest(2 * _PERIOD)
-    return (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)
+    numbers: Array = (np.frombuffer(drawn, "<u2") / 32768 - 1).astype(np.float32)
+    return numbers

@@ -131,4 +131,5 @@ class Drafts:
 
 
 def _draft_from_json(fields: dict[str, Any]) -> Draft:
-    return Draft(**fields | {"said": QuestionForm.from_json(fields["said"]), "asked": tuple(fields["asked"])})
+    parsed: dict[str, Any] = {"said": QuestionForm.from_json(fields["said"]), "asked": tuple(fields["asked"])}
+    return Draft(**fields | parsed)

@@ -417,4 +417,5 @@ def _checked_roles(roles: Iterable[str]) -> tuple[str, ...]:
 def _colleague_from_json(entry: dict[str, Any]) -> Colleague:
     passkeys = tuple(Passkey(**key) for key in entry["passkeys"])
     lists = {name: tuple(entry.get(name, ())) for name in ("linked_by", "link_makers")}
-    return Colleague(**entry | lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys})
+    parsed: dict[str, Any] = lists | {"roles": tuple(entry["roles"]), "passkeys": passkeys}
+    return Colleague(**entry | parsed)

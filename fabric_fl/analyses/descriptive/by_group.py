@@ -227,7 +227,8 @@ class Groups(MultiRoundStudy):
         if self.version < OF_PATIENTS:
             return np.linspace(float(column.low), float(column.high), CELLS + 1)
         ends = self._ends(column, shared_state)
-        return (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
+        edges: Float64 = (np.pad(ends, (0, CELLS + 1 - len(ends)), "edge") + 0.5) / 10.0**column.decimals
+        return edges
 
     def _publishable(self, shared_state: Float64) -> Mask:
         """Return a mask, `[groups, values]`, of the table cells that may be published.

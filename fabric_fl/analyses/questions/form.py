@@ -105,14 +105,12 @@ class QuestionForm:
         """Rebuild a form from its stored JSON, also in the older layout with table parsing options at the top level."""
         own = {each.name for each in fields(cls)}
         reading = stored.get("reading") or {name: value for name, value in stored.items() if value and name not in own}
-        return cls(
-            **{name: value for name, value in stored.items() if name in own}
-            | {
-                "used": None if stored["used"] is None else tuple(stored["used"]),
-                "ranges": {name: (str(low), str(high)) for name, (low, high) in stored["ranges"].items()},
-                "reading": reading_of({"absent": (), "missing": (), **reading}),
-            }
-        )
+        parsed: dict[str, Any] = {
+            "used": None if stored["used"] is None else tuple(stored["used"]),
+            "ranges": {name: (str(low), str(high)) for name, (low, high) in stored["ranges"].items()},
+            "reading": reading_of({"absent": (), "missing": (), **reading}),
+        }
+        return cls(**{name: value for name, value in stored.items() if name in own} | parsed)
 
     @classmethod
     def correcting(cls, question: str, terms: DataSpec) -> QuestionForm:

@@ -247,7 +247,7 @@ class OwnFit:
 
         The result is all zeros if the organisations share one intercept; see `Records.chunks`.
         """
-        first = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
+        first: Float64 = self.records.predictors.matrix(self.records.table, slice(0, 1))[0] / self.scale
         return np.zeros_like(first) if self.records.common else first
 
     @property

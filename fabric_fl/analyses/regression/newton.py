@@ -105,7 +105,8 @@ class NewtonState:
         """
         lengths = {"missing": of_table + 2, "unknown": of_table}
         values: dict[str, Any] = dict.fromkeys(_SCALARS, 0.0)
-        return cls(**values | {name: np.zeros(lengths.get(name, columns)) for name in _ARRAYS})
+        values |= {name: np.zeros(lengths.get(name, columns)) for name in _ARRAYS}
+        return cls(**values)
 
     def numbers(self) -> Float64:
         """Serialise the progress of the Newton fit as one flat vector, scalars first; `read` is the inverse."""
@@ -118,7 +119,8 @@ class NewtonState:
         """Parse a new `NewtonState`, with the same array lengths as this one, from its serialised vector."""
         values: dict[str, Any] = dict(zip(_SCALARS, numbers.tolist(), strict=False))
         ends = np.cumsum([len(_SCALARS), *(len(getattr(self, name)) for name in _ARRAYS)])
-        return NewtonState(**values | dict(zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)))
+        values |= zip(_ARRAYS, np.split(numbers, ends)[1:], strict=False)
+        return NewtonState(**values)
 
     @property
     def point(self) -> Float64:

@@ -466,7 +466,8 @@ class SharedRegression(MultiRoundStudy):
         In a linear regression, the estimate is in the outcome's unit.
         """
         form = np.append(np.zeros(int(self.common)), row.form)
-        return form / state.deviation * self.scale
+        weights: Float64 = form / state.deviation * self.scale
+        return weights
 
     @property
     def has_diagnostics(self) -> bool:

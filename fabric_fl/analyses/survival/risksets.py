@@ -147,7 +147,8 @@ class KaplanMeier:
 
     def survival(self, times: npt.ArrayLike) -> Float64:
         """Return the survival probability at these times."""
-        return self._shares[self._sets.until(times)]
+        shares: Float64 = self._shares[self._sets.until(times)]
+        return shares
 
     def influence(self, time: int) -> Float64:
         """Return each record's influence on the survival probability at a time."""

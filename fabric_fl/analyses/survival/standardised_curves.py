@@ -450,7 +450,8 @@ class _CoxCurve:
 
     def _cumulative_baseline_hazard(self, times: Any) -> Float64:
         """Return the organisation's cumulative baseline hazard at each of these times."""
-        return np.append(0.0, np.cumsum(self._hazards))[self._sets.until(times)]
+        hazards: Float64 = np.append(0.0, np.cumsum(self._hazards))[self._sets.until(times)]
+        return hazards
 
     def _derivatives(self, time: int) -> Float64:
         """Return the derivative of each record's survival at `time` with respect to the cumulative baseline hazard.

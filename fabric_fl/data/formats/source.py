@@ -150,10 +150,12 @@ def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
 
 def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
     if hasattr(data, "itertuples"):
-        return iter(data.itertuples(index=False, name=None))
-    if hasattr(data, "iter_rows"):
-        return iter(data.iter_rows())
-    return chain.from_iterable(iter(lambda: data.fetchmany(_ROWS_PER_FETCH), []))
+        rows: Iterable[Any] = data.itertuples(index=False, name=None)
+    elif hasattr(data, "iter_rows"):
+        rows = data.iter_rows()
+    else:
+        rows = chain.from_iterable(iter(lambda: data.fetchmany(_ROWS_PER_FETCH), []))
+    return iter(rows)
 
 
 def native_row(row: Any) -> Row:

@@ -41,7 +41,7 @@ def apply_replies(before: ReadingOptions, fields: Mapping[str, str]) -> ReadingO
     given = by_kind(fields)
     reading = _with_sources(before, given)
     yes = _values_as_lists(reading.yes) | {name: [word] for name, word in given.get("yes", {}).items()}
-    no = _values_as_lists(reading.no) | {name: [] for name in given.get("yes", {})}
+    no: dict[str, list[str]] = _values_as_lists(reading.no) | {name: [] for name in given.get("yes", {})}
     levels = {name: dict(meant) for name, meant in reading.levels.items()}
     missing = [*reading.missing, *given.get("missing", {})]
     for text in given.get("means", {}).values():

@@ -358,7 +358,8 @@ def _expand_two_digit_years(codes: Codes, century: int) -> Codes:
 def _day_numbers(codes: Codes) -> Codes:
     """Convert dates coded as yyyymmdd into consecutive day numbers, so that they can be subtracted."""
     months = (codes // 10_000 - 1970) * 12 + codes // 100 % 100 - 1
-    return months.astype("datetime64[M]").astype("datetime64[D]").astype(np.int64) + codes % 100
+    days: Codes = months.astype("datetime64[M]").astype("datetime64[D]").astype(np.int64) + codes % 100
+    return days
 
 
 def days_of(

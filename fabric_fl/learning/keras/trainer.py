@@ -258,8 +258,9 @@ def _drift_correction(network: Any, task: TrainingTask, model: ModelBlob) -> Ite
 
     before = [variable.regularizer for variable in network.weights]
     corrections = [0.0] * len(before) if task.correction is None else task.correction.arrays()
-    for variable, *parts in zip(network.weights, before, loadable_arrays(model.tensors), corrections, strict=True):
-        variable._regularizer = partial(term, *parts)  # The public setter takes only Keras's own class.
+    arrays = loadable_arrays(model.tensors)
+    for variable, own, first, correction in zip(network.weights, before, arrays, corrections, strict=True):
+        variable._regularizer = partial(term, own, first, correction)  # The public setter takes only Keras's own class.
     try:
         yield
     finally:

@@ -79,7 +79,7 @@ def clipped_gradients(module: TaskModule, loss: str, batch: Any, noise: DPSGD) -
 
     of_examples = torch.func.vmap(torch.func.grad(of_one), in_dims=(None, 0, 0))(learnt, features, targets)
     rows = [of_examples[name].flatten(1).to("cpu").double() for name in learnt]
-    squares = sum(row.square().sum(dim=1) for row in rows)
+    squares: Any = sum(row.square().sum(dim=1) for row in rows)
     factors = torch.from_numpy(noise.clip_factors(squares.numpy()))
     gradients: Weights = []
     for name, row in zip(learnt, rows, strict=True):

@@ -238,7 +238,8 @@ def _record_attempt(private: Path, holdout: HoldoutPredictions, terms: DataSpec 
     truth = holdout.truth
     if terms is not None and not holdout.classes:  # Each task scales the target differently.
         center, scale = map(float, terms.scaling[terms.schema.target])
-        truth = np.round(truth * scale + center, 6)
+        unscaled: Float64 = truth * scale + center
+        truth = unscaled.round(6)
     records = hashlib.sha256(np.ascontiguousarray(truth).tobytes()).hexdigest()
     file = private / _TRIED_FILE
     known: dict[str, list[str]] = read_cache(file, json_object, {})

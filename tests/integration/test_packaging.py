@@ -56,9 +56,8 @@ def install(*command: object) -> None:
 @pytest.fixture(scope="module")
 def wheels(tmp_path_factory):
     folder = tmp_path_factory.mktemp("wheels")
-    install(
-        UV, "build", "--quiet", "--all-packages", "--wheel", "--project", ROOT, "--directory", ROOT, "--out-dir", folder
-    )
+    options = ("--quiet", "--all-packages", "--wheel", "--python", sys.executable)
+    install(UV, "build", *options, "--project", ROOT, "--directory", ROOT, "--out-dir", folder)
     wheels = sorted(folder.glob("*.whl"))
     assert [wheel.name.partition("-")[0] for wheel in wheels] == [
         "fabric_fl",

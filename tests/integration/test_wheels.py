@@ -19,7 +19,8 @@ def wheels(tmp_path_factory):
     folder = tmp_path_factory.mktemp("wheels")
     contents = {}
     for part in (".", "hlf", "chaincode"):
-        command = [UV, "build", "--offline", "--wheel", "--out-dir", folder / part, ROOT / part]
+        options = ["--offline", "--wheel", "--python", sys.executable, "--out-dir", folder / part]
+        command = [UV, "build", *options, ROOT / part]
         done = subprocess.run(command, capture_output=True, text=True, check=False)
         if "hatchling" in done.stderr and "network" in done.stderr:
             pytest.skip("uv's cache does not have hatchling")

@@ -57,6 +57,7 @@ pytestmark = pytest.mark.usefixtures("_interruptible")
 def checkout(tmp_path):
     """A repository with this project's .ci, three files of tests, and a `make` that notes what it is asked for."""
     shutil.copytree(ROOT / ".ci", tmp_path / ".ci")
+    shutil.copy(ROOT / ".python-version", tmp_path)
     files = {".gitignore": "build\n__pycache__\n.*_cache", "pytest.ini": "[pytest]", "notes.txt": "", "make": MAKE}
     for name, text in (files | {f"test_{letter}.py": TEST for letter in "abc"}).items():
         (tmp_path / name).write_text(text)
@@ -158,7 +159,7 @@ def test_ci_runs_every_part_after_a_failure_and_lists_the_failures_last(checkout
     done, ran = run_ci(checkout, FAIL="test|test-rest", CI="true")
 
     assert done.returncode == 1
-    assert {*ran} == {FIRST_PART, "test", *slow, "test-core PART=quick PYTHON=python3.13 VENV=.venv313"}
+    assert {*ran} == {FIRST_PART, "test", *slow, "test-core PART=quick PYTHON=python3.15 VENV=.venv315"}
     assert done.stdout.splitlines()[-4:] == [
         "make test has failed; its output is in build/ci/test.log",
         "  FAILED a test of test",
@@ -177,7 +178,7 @@ def test_a_target_runs_every_check_and_fails_if_one_does(checkout, target, faili
     program.chmod(0o755)
     for name in ("python", "fabric-fl"):
         shutil.copy(program, program.with_name(name))
-    for environment in (".venv", ".venv313", ".venv-newest"):
+    for environment in (".venv", ".venv315", ".venv-newest"):
         (checkout / environment).symlink_to(".venv-libraries")
     shutil.copy(ROOT / "Makefile", checkout)
     (checkout / "tests/libraries").mkdir(parents=True)
@@ -215,6 +216,7 @@ def test_ci_installs_its_pythons_once_and_runs_every_part_even_if_it_cannot(chec
     assert run_ci(checkout, CI="true")[1] == without
     assert used_python() == installed
     assert (installed.parents[1] / "lib/python3.11/sitecustomize.py").exists()
+    assert {link.name for link in checkout.glob("build/pythons/bin/*")} == {"python3.11", "python3.14", "python3.15"}
 
     done, _ = run_ci(checkout, CI="true", FAIL="micromamba")
     assert (done.stderr, used_python()) == ("", installed)

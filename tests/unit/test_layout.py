@@ -145,11 +145,25 @@ def make_with(pythons, target, folder):
     [
         ({"python3": 13, "python3.13": 13, "python3.11": 11}, "python3.11"),
         ({"python3": 9, "python3.12": 12}, "python3.12"),
+        ({"python3.12": 12, "python3.13": 13, "python3.14": 14, "python3.15": 15}, "python3.15"),
         ({"python3": 15}, "python3"),
     ],
 )
 def test_make_takes_python_3_11_or_else_a_newer_one(pythons, chosen, tmp_path):
     assert make_with(pythons, "python", tmp_path).stdout == f"{tmp_path / chosen}\n"
+
+
+def test_the_projects_python_version_does_not_change_which_python_3_11_make_gets_from_pyenv(tmp_path):
+    """In a folder whose .python-version names another version, pyenv's shim starts the system's Python."""
+    shim = tmp_path / "shims/python3.11"
+    shim.parent.mkdir()
+    shim.write_text(f'#!/bin/sh\n[ -e .python-version ] && echo /system/python3.11 || exec "{sys.executable}" "$@"\n')
+    shim.chmod(0o755)
+    variables = {"PATH": str(shim.parent), "PYENV_ROOT": str(tmp_path)}
+
+    chosen = subprocess.check_output([shutil.which("make"), "--silent", "python"], cwd=ROOT, env=variables, text=True)
+
+    assert chosen == f"{sys.executable}\n"
 
 
 @pytest.mark.parametrize(

@@ -156,6 +156,11 @@ def augmented():
     return Records(lambda: torch.rand(1))
 
 
+def forking_loader():
+    """Its data set has a lambda, so only a forked worker can read it, which is not the default since Python 3.14."""
+    return DataLoader(augmented(), 8, num_workers=1, multiprocessing_context="fork")
+
+
 def measure(net, data):
     batches = list(data if isinstance(data, DataLoader) else DataLoader(data, 8))
     noise = torch.rand(1).item()  # as in a variational autoencoder
@@ -168,7 +173,7 @@ def measure(net, data):
         pytest.param(own_generator, lambda: 0.3, True, True, id="share, own generator"),
         pytest.param(Records, own_generator, True, True, id="own generator"),
         pytest.param(lambda: DataLoader(augmented(), 8, True), lambda: 0.3, True, False, id="share, augmented"),
-        pytest.param(lambda: DataLoader(augmented(), 8, num_workers=1), lambda: 0.3, True, False, id="share, workers"),
+        pytest.param(forking_loader, lambda: 0.3, True, False, id="share, workers"),
         pytest.param(augmented, augmented, False, False, id="seeded"),
         pytest.param(Records, lambda: 0.3, False, False, id="share"),
         pytest.param(Records, lambda: DataLoader(Records(), 8, True, generator=torch.Generator()), 0, 0, id="shuffled"),

@@ -24,6 +24,7 @@ from fabric_fl.learning.local_training import train_local_model
 from fabric_fl.learning.own_code.copies import copy_of
 from fabric_fl.learning.own_code.examples import count_examples, split
 from fabric_fl.learning.own_code_hint import OWN_CODE_HINT
+from fabric_fl.learning.torch.data import TorchData
 from fabric_fl.learning.torch.library import PyTorch
 from fabric_fl.learning.torch.model import describe_torch_model
 from fabric_fl.testing import check_library
@@ -332,6 +333,18 @@ def test_the_own_pytorch_example_runs(capsys, caplog):
     lines = capsys.readouterr().out.splitlines()
     assert [line.partition(",")[0] for line in lines] == ["model 1", "model 2", "model 3"]
     assert float(lines[-1].split()[-1]) > 0.75
+
+
+@pytest.mark.parametrize("batches", [[[0, 1]], [[0], [1]]], ids=["one batch, read without workers", "two batches"])
+def test_the_built_in_loop_starts_a_loaders_workers_as_the_loader_does(batches):
+    """Since Python 3.14, only a loader that asks for a fork can give its workers a lambda."""
+    forking = {"num_workers": 1, "multiprocessing_context": "fork"}
+    dataset = TensorDataset(torch.tensor([10, 20]))
+    data = TorchData(DataLoader(dataset, collate_fn=lambda rows: [int(row) + 1 for (row,) in rows], **forking))
+
+    read = data.batches([np.array(rows) for rows in batches])
+
+    assert [row for batch in read for row in batch] == [11, 21]
 
 
 @pytest.mark.parametrize("calls_original", [True, False])

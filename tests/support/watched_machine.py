@@ -46,8 +46,9 @@ _RECORDS = (str(MARK)[:9].encode(), struct.pack("f", MARK), struct.pack("d", MAR
 _PEM_KEY = re.compile(rb"PRIVATE KEY-----(\s|\\n)+[\w+/]{40}")
 _PROGRAMS = {
     "supervisor": r"unix .* of .*supervisor\.supervisord",
+    # Since Python 3.14, a fork server starts a loader's workers. It preloads only `__main__`, unlike the next one.
+    "loader's worker": r"unix .*/pymp-.* of .*(watched_jobs.* with_loader|multiprocessing\.forkserver.*\['__main__'\])",
     "table reader": r"unix .*/pymp-.* of .*(coordinator serve|multiprocessing\.forkserver)",
-    "loader's worker": r"unix .*/pymp-.* of .*watched_jobs.* with_loader",
     "peer's chaincode port": r"tcp .* of .*/peer node start",
     "page for joining": r"tcp .* of .*fabric-fl join`",
     "torchrun": r"tcp .* of .*watched_jobs as_rank",

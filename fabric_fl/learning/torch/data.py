@@ -46,6 +46,7 @@ class TorchData:
         self.classes: tuple[str, ...] = ()
         self._workers = workers
         self._reading: dict[str, Any] = {}
+        self._worker_context: Any = None
         self._probabilities: Array | None = None
         self._draws: int | None = None
         self.has_repeats = False
@@ -53,6 +54,7 @@ class TorchData:
         if isinstance(data, torch.utils.data.DataLoader):
             self._collate, self._workers = data.collate_fn, max(workers, data.num_workers)
             self._reading = {"pin_memory": data.pin_memory, "worker_init_fn": data.worker_init_fn}
+            self._worker_context = data.multiprocessing_context
             if _is_map_style_dataset(data.dataset):
                 data, self._probabilities, self._draws, self.has_repeats = sampled_examples(data, world_size())
             else:
@@ -94,12 +96,14 @@ class TorchData:
                 # PyTorch's layers take float32. Integers, such as token IDs, keep their type.
                 yield torch.from_numpy(x.astype(np.float32) if x.dtype.kind in "fb" else x), torch.from_numpy(y)
             return
+        workers = self._workers if len(chosen) > 1 else 0
         read = iter(
             torch.utils.data.DataLoader(
                 self._dataset,
                 batch_sampler=[numbers.tolist() for numbers in chosen],
                 collate_fn=self._collate,
-                num_workers=self._workers if len(chosen) > 1 else 0,
+                num_workers=workers,
+                multiprocessing_context=self._worker_context if workers else None,
                 **self._reading,
             )
         )

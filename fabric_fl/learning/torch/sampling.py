@@ -11,6 +11,7 @@ import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.torch.loader_workers import reading_options
 from fabric_fl.learning.torch.runtime import torch
 
 
@@ -112,7 +113,7 @@ def loader_like(
         None if batches is None else getattr(batches, "batch_size", None) or len(next(iter(batches))),
         sampler=sampler,
         drop_last=trains and getattr(batches, "drop_last", False),
-        **{name: getattr(loader, name) for name in ("collate_fn", "num_workers", "pin_memory", "worker_init_fn")},
+        **reading_options(loader),
     )
 
 

@@ -1,6 +1,6 @@
 # What an operator deploys beside a peer.
 # Build it in the project's folder: docker build --file chaincode/Dockerfile --tag fabric-fl-chaincode .
-FROM python:3.11-slim AS build
+FROM python:3.15-slim AS build
 WORKDIR /src
 # pip stays behind
 RUN python -m venv --without-pip /opt/chaincode
@@ -11,7 +11,7 @@ COPY hlf/chaincode hlf/chaincode
 COPY chaincode chaincode
 RUN pip --python /opt/chaincode/bin/python install --no-cache-dir --no-deps ./chaincode
 
-FROM python:3.11-slim
+FROM python:3.15-slim
 COPY --from=build /opt/chaincode /opt/chaincode
 # Not root, and the owner of nothing: the program writes no file, so a read-only file system is enough for it.
 USER 65532:65532

@@ -86,6 +86,7 @@ def test_the_contracts_image_has_the_present_rules(machine: Machine, images: Ima
 
     assert "CHAINCODE_ID" in run_in(image, machine, *image.entrypoint, "--help")
     assert run_in(image, machine, "/opt/chaincode/bin/python", "-c", ask).strip() == rules_digest()
+    assert run_in(image, machine, "/opt/chaincode/bin/python", "--version").startswith("Python 3.15.")
 
 
 def test_the_pod_runs_the_program_and_its_store_sees_no_other_key(site: Machine, images: Images) -> None:

@@ -28,6 +28,7 @@ _PROGRAMS = {
     "systemd-nspawn": "Debian's systemd-container",
     "ip": "Debian's iproute2",
     "helm": "Helm",
+    "micromamba": "micromamba",
 }
 _UNWANTED = ("apt-daily.timer", "apt-daily-upgrade.timer", "console-getty.service", "e2scrub_reap.service")
 _BOOT = """

@@ -26,7 +26,8 @@ PROGRAMS = ("peer", "configtxgen", "configtxlator", "osnadmin", "fabric-ca-clien
 """The programs of Fabric's release that `network up` and fabric-samples run outside the containers."""
 _TAGS = {"peer": Versions().version, "orderer": Versions().version, "ca": Versions().ca}
 FABRIC_IMAGES = [f"hyperledger/fabric-{kind}:{tag}" for kind, tag in _TAGS.items()]
-IMAGES = ["python:3.11-slim", *FABRIC_IMAGES, *(f"hyperledger/fabric-{kind}:latest" for kind in _TAGS), "busybox"]
+_PYTHON_IMAGES = ["python:3.11-slim", "python:3.15-slim"]
+IMAGES = [*_PYTHON_IMAGES, *FABRIC_IMAGES, *(f"hyperledger/fabric-{kind}:latest" for kind in _TAGS), "busybox"]
 _SILENT = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
 _OF_SAMPLES = (
     "ps --all --filter label=service=hyperledger-fabric",

@@ -1,7 +1,8 @@
 """Carry out a Dockerfile's steps, and run commands in the result. This is no container engine, and needs root.
 
-Debian with Python 3.11 stands in for every base image. An image is a stack of folders with changes to it. A container
-has its own mounts, its user, no capabilities and a read-only file system, but no separate list of processes.
+Debian stands in for every base image, with its own Python 3.11 or a newer one from conda-forge. An image is a stack of
+folders with changes to it. A container has its own mounts, its user, no capabilities and a read-only file system, but
+no separate list of processes.
 """
 
 from __future__ import annotations
@@ -118,7 +119,7 @@ class Images:
         return Image(**json.loads((self._folder_of(tag) / "image.json").read_text()))
 
     def debian(self) -> Image:
-        """Return the stand-in for all base images, after installing it if it is missing."""
+        """Return the lowest layer of all images, after installing it if it is missing."""
         if "debian" not in self:
             files = self._new_layer("debian", "last")
             options = ["--variant=minbase", f"--include={_PACKAGES}"]
@@ -130,6 +131,20 @@ class Images:
             (files / "etc/resolv.conf").write_text("")
             self._save("debian", Image([str(files)]))
         return self["debian"]
+
+    def python(self, tag: str) -> Image:
+        """Return the stand-in for a base image such as python:3.15-slim, after installing it if it is missing."""
+        version = tag.removeprefix("python:").removesuffix("-slim")
+        debian = self.debian()
+        if version == "3.11":
+            return debian
+        if tag not in self:
+            files = self._new_layer(tag, "last")
+            place = ["--prefix", files / "usr/local", "--relocate-prefix", "/usr/local", "--always-copy"]
+            packages = ["--override-channels", "--channel", "conda-forge", f"python={version}", "pip"]
+            subprocess.run(["micromamba", "create", "--quiet", "--yes", *place, *packages], check=True)
+            self._save(tag, Image([str(files), *debian.layers]))
+        return self[tag]
 
     def sdk(self) -> Image:
         """Return the image of deploy/Dockerfile without TensorFlow. Its installation of fabric-fl also serves hosts."""
@@ -145,7 +160,7 @@ class Images:
             words = shlex.split(rest) if verb.isupper() else []
             if verb == "FROM":
                 stage = words[2] if "AS" in words else "last"
-                image, known = self.debian() if words[0].startswith("python:") else self[words[0]], {}
+                image, known = self.python(words[0]) if words[0].startswith("python:") else self[words[0]], {}
                 stages[stage] = self._new_layer(tag, stage)
                 image.layers.insert(0, str(stages[stage]))
             elif verb == "ARG":

@@ -30,7 +30,7 @@ def test_without_fabrics_programs_the_target_fails_with_one_sentence():
 
 def test_the_deployments_tests_name_all_that_is_missing_in_one_line(monkeypatch, capsys):
     monkeypatch.setattr("os.getuid", lambda: 1000)
-    monkeypatch.setattr("shutil.which", lambda name, path: name in ("ip", "helm"))
+    monkeypatch.setattr("shutil.which", lambda name, path: name in ("ip", "helm", "micromamba"))
     monkeypatch.setattr(compatibility, "MISSING", [])
 
     assert compatibility.deployment() == 2
@@ -42,7 +42,7 @@ def test_the_deployments_tests_name_all_that_is_missing_in_one_line(monkeypatch,
 
 def test_the_images_tests_need_neither_systemd_nor_fabric(monkeypatch, capsys):
     monkeypatch.setattr("os.getuid", lambda: 0)
-    monkeypatch.setattr("shutil.which", lambda name, path: name in ("ip", "helm"))
+    monkeypatch.setattr("shutil.which", lambda name, path: name in ("ip", "helm", "micromamba"))
     monkeypatch.setattr(compatibility, "MISSING", ["peer"])
 
     assert compatibility.deployment("image") == 2

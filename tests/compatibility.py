@@ -49,7 +49,7 @@ SUPPORTED = {
     "Hyperledger Fabric": "2.5 LTS, 3.0 and 3.1",
     "Fabric CA": "1.5",
 }
-_ON_DEVNET = "3.11, 3.13 and 3.15 on devnet, and two examples on 3.14"
+_ON_DEVNET = "3.11, 3.14 and 3.15 on devnet"
 _MARKS = ("<!-- compatibility -->\n", "<!-- /compatibility -->")
 DEMO = "demo"
 SUITES = {

@@ -170,7 +170,7 @@ def test_the_insurer_registers_and_can_neither_train_nor_create_a_task_nor_read_
     network, variables, banks, trained, tmp_path
 ):
     _, *files = steps("5")
-    enrol = steps("Your company's own CA")[0].replace("OU=client", "OU=Client")
+    enrol = steps("Your company's own CA")[0].replace("OU=client", "OU=Client/OU=client")  # Its MSP has the first.
     write_records(tmp_path, 9)
     with Shell(tmp_path, variables) as shell:
         shell.run(f". {network.folder}/Insurer/env; STORES={{}}")

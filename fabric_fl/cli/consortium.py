@@ -63,13 +63,13 @@ def show(profile: Path, out: Output) -> None:
 @with_profile
 @with_output
 def vote(kind: str, subject: str | None, request_id: str | None, no: bool, profile: Path, out: Output) -> None:
-    """Vote to add, remove, suspend or reinstate an organisation, to cancel a task, or to close the consortium.
+    """Vote to add, remove, suspend or reinstate an organisation, to cancel a task, or to end outsiders' rights.
 
     SUBJECT is an organisation's name or MSP ID, or a task's ID; a new member needs its MSP ID. The motion takes effect
     as soon as a majority has voted for it.
 
-    `close` needs no SUBJECT, and cannot be undone. Organisations that are no members then have no rights until a
-    majority adds or reinstates them, also if they have registered before.
+    `close` needs no SUBJECT. It ends the rights of all organisations that are no members, such as those that registered
+    before 0.11.0 closed every consortium. Only a majority can then add or reinstate them.
     """
     from fabric_fl.workspace import actions
 

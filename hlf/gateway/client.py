@@ -13,6 +13,7 @@ from fabric_protos.gateway import gateway_pb2, gateway_pb2_grpc
 from fabric_protos.peer import events_pb2_grpc
 
 from hlf.gateway.errors import CommitStatusError, EndorseError, EvaluateError, GatewayError, SubmitError
+from hlf.gateway.forks import reject_fork
 from hlf.gateway.rpc_status import error_details
 from hlf.gateway.timeouts import Timeouts
 
@@ -106,6 +107,7 @@ class GatewayClient:
 def _call_unary_rpc(
     method: Callable[..., Any], request: Any, timeout: float, transaction_id: str, error_class: type[E]
 ) -> Any:
+    reject_fork()
     began = time.monotonic()
     try:
         return method(request, timeout=timeout)

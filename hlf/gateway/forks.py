@@ -26,6 +26,11 @@ def prepare_connection() -> None:
     global _first_process  # noqa: PLW0603 -- A fork must inherit it.
     if _first_process is None and os.environ.setdefault(_VARIABLE, "0").lower() in ("0", "false", "no"):
         _first_process = os.getpid()
+    reject_fork()
+
+
+def reject_fork() -> None:
+    """Raise `FabricError` in a fork of a process that has connected, where each call of gRPC would hang."""
     if _first_process not in (None, os.getpid()):
         raise FabricError(
             "this process is a fork of one that has connected, so gRPC cannot connect in it",

@@ -345,15 +345,16 @@ def test_closing_does_not_wait_for_forked_workers():
 CONNECTING_FORK = """
 import multiprocessing, os, time, grpc, fabric_fl as fl
 
-def threads_and_remedy(profile):
+def threads_and_remedy(is_inherited):
     time.sleep(0.3)
     try:
-        fl.connect(profile)
+        (network["North"] if is_inherited else fl.connect(network["North"].profile)).balance()
     except fl.FabricFLError as error:
         return len(os.listdir("/proc/self/task")), error.code, "spawn" in error.remedy
 
 with fl.local_network(["North"]) as network, multiprocessing.get_context("fork").Pool(1) as pool:
-    print(*pool.apply(threads_and_remedy, [network["North"].profile]))
+    for is_inherited in (False, True):
+        print(*pool.apply(threads_and_remedy, [is_inherited]))
 """
 
 
@@ -362,7 +363,7 @@ def test_a_fork_gets_no_threads_of_grpc_and_cannot_connect(monkeypatch):
 
     printed = subprocess.check_output([sys.executable, "-c", CONNECTING_FORK], text=True, timeout=240)
 
-    assert printed.split() == ["1", "FL-PROCESS-FORKED", "True"]
+    assert printed.split() == ["1", "FL-PROCESS-FORKED", "True"] * 2
 
 
 ENDLESS = """

@@ -85,6 +85,7 @@ def test_todo_names_an_active_organisation_that_no_majority_has_admitted(call, c
     said = call("todo").stdout
 
     assert "No majority has admitted Shop (ShopMSP), which can still take part." in said
+    assert "The vote concerns Shop (ShopMSP) and Trainer (TrainerMSP)." in said
     for number in (1, 2):
         call(*CLOSE, organisation=number)
     assert "No majority has admitted" not in call("todo").stdout

@@ -146,6 +146,26 @@ def test_wrong_frames_are_a_damaged_blob_take_little_memory_and_the_next_store_i
     assert fetched.read_bytes() == UPDATE
 
 
+def padded(size):
+    """Return a frame of `size` bytes with one zero byte, after empty blocks of three bytes each (RFC 8878)."""
+    body = b"\x28\xb5\x2f\xfd\x00\x40" + bytes(size - 14) + b"\x09\0\0\0"
+    return struct.pack("<I", len(body)) + body
+
+
+def test_frames_may_exceed_their_content_by_4_kib_in_all():
+    assert list(packing.unpack([padded(2048)] * 2, 10)) == [b"\0"] * 2
+    with pytest.raises(BlobCorruptError, match="4099 bytes hold only 2 bytes"):
+        list(packing.unpack([padded(2048), padded(2051)], 10))
+
+
+def test_frames_may_exceed_their_content_by_a_further_2_percent():
+    noise = frame(random.Random(1).randbytes(100_000))  # Its headers have fewer than 30 bytes.
+
+    assert len(b"".join(packing.unpack([noise, padded(6065)], 200_000))) == 100_001
+    with pytest.raises(BlobCorruptError, match="hold only 100001 bytes"):
+        list(packing.unpack([noise, padded(6098)], 200_000))
+
+
 def test_a_blob_of_another_size_is_not_unpacked():
     with (
         store_that_sends(lambda file: file.write(PACKED), SIZE + 1) as store,

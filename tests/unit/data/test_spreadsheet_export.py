@@ -1,6 +1,6 @@
 """What is written for spreadsheets opens correctly, also with decimal commas."""
 
-from datetime import date
+from datetime import date, datetime
 from decimal import Decimal
 
 import pytest
@@ -19,6 +19,25 @@ def test_a_workbook_has_numbers_as_numbers_and_users_text_as_text(tmp_path):
         ["=1+1", "007", 0.25, 1.5, "", "", date(2024, 1, 30), True]
     ]
     assert len(book.sheet_names) == 2
+
+
+@pytest.mark.parametrize(
+    ("cell", "expected"),
+    [
+        (date(1887, 3, 9), "1887-03-09"),
+        (datetime(1, 1, 1), "0001-01-01 00:00:00"),
+        (datetime(1900, 1, 1), "1900-01-01 00:00:00"),
+        (datetime.max, "9999-12-31 23:59:59.999999"),
+        (datetime(1900, 1, 2, 12), datetime(1900, 1, 2, 12)),
+        (date(9999, 12, 31), date(9999, 12, 31)),
+        ("<r>smoker</r>", "<r>smoker</r>"),
+    ],
+    ids=str,
+)
+def test_dates_that_excel_lacks_and_texts_that_look_like_xml_are_written_as_text(tmp_path, cell, expected):
+    write_workbook(path := tmp_path / "table.xlsx", {"a": [[cell]]})
+
+    assert calamine.load_workbook(path).get_sheet_by_index(0, load_merged_cells=False).to_python() == [[expected]]
 
 
 def test_a_csv_file_with_decimal_commas_changes_numbers_only():

@@ -87,11 +87,17 @@ _LEADING_ZERO = re.compile(r"0[0-9]")
 _MAX_CODES = 6  # Integers with at most this many distinct values are category codes, unless the measure is known.
 _MAX_LEVELS = 40
 _MIN_IDENTIFIER = 10**13  # Integers from this size on are identifiers, not measurements.
+_MAX_SMALL_COUNT = 100  # In a short table, counts such as the number of a visit mostly differ, too.
 _MAX_TYPED_DECIMALS = 4  # People write at most this many decimals; more come from a calculation.
 _STRAY_SHARE = 0.02  # This share of a column's cells may be something else: totals, a remark, a row of units.
 _NUMBERED = re.compile(
-    r"(patient|case|subject|record|fall|rownames|row|unnamed|index)( ?(no|nr|number|nummer|id|[0-9]+))?"
+    r"(patient|case|subject|record|fall|rownames|row|unnamed|index( level)?)( ?(no|nr|number|nummer|id|[0-9]+))?"
 )
+_ID_ENDING = re.compile(
+    r"(\b(no|nr|num|id|key|ref|n[uú]m[eé]ro)|number|nummer|nbr|code|identifier|\w{3}[^i ]nr|[号號])$"
+)
+"""A word for an ID at the end of a header. Some count only as whole words, because of "paid" and "INR"."""
+_CAMEL_CASE = re.compile(r"(?<=[a-z])(?=[A-Z])")
 DATES = "dates; the time between two of them can be a column: see since and until"
 """Why a column of dates is left out."""
 PERSONAL = "it may identify a person"
@@ -443,7 +449,7 @@ class _ColumnProfile:
             return self._draft_category(fields, is_target)
         if known is None and self._is_numbering(numbers):
             return "it numbers the records"
-        if not is_target and min(numbers) >= _MIN_IDENTIFIER and all(number == int(number) for number in numbers):
+        if not is_target and self._are_identifiers(numbers):
             return PERSONAL
         if known is None and self._unit is None and self._has_leading_zeros():
             codes = self._draft_category(fields, is_target, most=_MAX_LEVELS)
@@ -467,6 +473,14 @@ class _ColumnProfile:
             f"{self._name}: all members can read its levels in the schema. Remove it if they identify people"
         )
         return PERSONAL if isinstance(drafted, str) else drafted
+
+    def _are_identifiers(self, numbers: Numbers) -> bool:
+        """Return whether the numbers are whole, and are either very long, or mostly differ under a header for IDs."""
+        words = heading(_CAMEL_CASE.sub(" ", self.header).replace("#", " number "))
+        is_named_as_id = self._unit is None and _ID_ENDING.search(words) is not None
+        mostly_differ = len(self._seen) > max(_FEW_VALUES, self._seen.total() / 2)
+        seem_ids = is_named_as_id and mostly_differ and max(numbers) > _MAX_SMALL_COUNT
+        return (seem_ids or min(numbers) >= _MIN_IDENTIFIER) and all(number == int(number) for number in numbers)
 
     def _is_numbering(self, numbers: Numbers) -> bool:
         """Return whether each record has another value, and the numbers follow each other in steps of one."""

@@ -348,3 +348,36 @@ def test_a_question_offers_a_few_names_but_does_not_use_them_unasked(tmp_path):
     columns = understand(tmp_path / "t.csv", QuestionForm("along", "died")).columns
 
     assert [column.label for column in columns if not column.is_used] == ["surgeon name"]
+
+
+SIX_DIGITS = [100_000 + number * 7919 for number in range(ROWS)]
+
+
+def draft_with(header, values):
+    columns = {header: values, "age": [30 + number % 40 for number in range(ROWS)], "died": ["yes", "no"] * (ROWS // 2)}
+    return draft_schema(pd.DataFrame(columns), "died")
+
+
+@pytest.mark.parametrize(
+    "header",
+    [
+        *("policy_number", "Claim No.", "encounter_nbr", "Vertragsnummer", "Vertragsnr", "accountKey", "LoanID"),
+        *("ORDERNUMBER", "Invoice #", "barcode", "保单号", "__index_level_0__"),
+    ],
+)
+def test_different_whole_numbers_under_a_header_for_ids_are_no_feature(header):
+    assert draft_with(header, SIX_DIGITS).left_out == {header: "it may identify a person"}
+
+
+@pytest.mark.parametrize(
+    ("header", "values"),
+    [
+        *((header, SIX_DIGITS) for header in ("number_of_reads", "sum_insured", "amount_paid", "income_INR")),
+        ("exhaled NO (ppb)", SIX_DIGITS),
+        ("octane_number", [85 + number % 18 for number in range(ROWS)]),
+        ("visit_number", [1 + number % 40 for number in range(ROWS)]),
+        ("reynolds_number", [number + 0.5 for number in SIX_DIGITS]),
+    ],
+)
+def test_counts_and_measures_stay_features(header, values):
+    assert [column["kind"] for column in draft_with(header, values).columns] == ["number", "number", "yes-no"]

@@ -34,8 +34,8 @@ _BATCHES_PER_SECOND = 50.0
 _SESSION_CHECK_SECONDS = 10.0
 """How often to check whether a reader's session is still valid."""
 EVENT_STREAM = "text/event-stream"
-_NO_BUFFERING_HEADERS = {"Cache-Control": "no-store, no-transform", "X-Accel-Buffering": "no"}
-"""Headers that make proxies forward each event immediately."""
+_NO_BUFFERING_HEADERS = {"Cache-Control": "no-store, no-transform"}
+"""Headers that keep proxies from collecting events to compress them."""
 Position = tuple[int, int]
 """A block and a transaction in it."""
 _LAST = 999_999_999

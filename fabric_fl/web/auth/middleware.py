@@ -54,6 +54,7 @@ HEADERS = {
     "Cross-Origin-Resource-Policy": "same-origin",
     "Permissions-Policy": "camera=(), geolocation=(), microphone=()",
     "Referrer-Policy": "same-origin",
+    "X-Accel-Buffering": "no",  # Otherwise nginx delays events, and writes large responses with records to its disk.
     "X-Content-Type-Options": "nosniff",
     "X-Frame-Options": "DENY",
 }

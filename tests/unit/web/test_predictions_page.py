@@ -16,6 +16,7 @@ from waiting import wait_for
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.learning import SavedModel
+from fabric_fl.web.views.predictions import _as_header
 from fabric_fl.workspace.folder import Workspace
 from hlf.devnet.identity import Organization
 
@@ -55,6 +56,7 @@ def test_a_table_comes_back_with_the_predictions_of_the_saved_model(pages, analy
 
     assert f'action="{PATH}"' in analyst.get("/tasks/risk").text
     assert answer.headers["Content-Disposition"] == 'attachment; filename="new-predictions.csv"'
+    assert answer.headers["X-Accel-Buffering"] == "no"
     assert [row["name"] for row in rows] == ["'=1+1", "Bo", "Cy"]
     assert float(rows[0]["diabetes: yes"].replace(",", ".")) == pytest.approx(expected, rel=1e-3)
     assert rows[2]["diabetes: yes"] == ""
@@ -77,6 +79,12 @@ def test_a_workbook_comes_back_as_a_workbook_in_which_text_stays_text(analyst):
     assert answer.headers["Content-Disposition"].endswith("M%C3%A4rz-predictions.xlsx")
     assert (row[0], header[3]) == ("=1+1", "diabetes: yes")  # A formula would be read as its value.
     assert 0.5 < row[3] < 1
+
+
+def test_a_summary_is_limited_in_encoded_bytes_and_ends_with_a_whole_word():
+    header = _as_header("患者\n" * 200)  # A word takes 18 bytes and a space, and the ellipsis 9.
+
+    assert unquote(header, errors="strict") == "患者 " * 94 + "…"
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,9 @@ import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Self
+from zoneinfo import available_timezones
 
 from fabric_fl.data.words import PLACEHOLDERS
 
@@ -22,6 +24,8 @@ POSITIVE = "positive"
 """Key suffix of the question whether amounts that the schema allows to be negative are all positive."""
 DAY_NUMBERS, PARTIAL_DATES = "day-numbers", "partial-dates"
 UNIT, PERCENT, CLOCK, FLAGS, ORDER = "unit", "percent", "clock", "flags", "order"
+ZONE = "zone"
+"""Key suffix of the question in which time zone a column's times in UTC have their day."""
 SAME_PATIENTS = "same-patients"
 """Key prefix of the question whether a table holds a population's patients: `same-patients:heart-failure`."""
 SEVERAL_ROWS, RECORDED, POSSIBLE = "several-rows", "recorded", "possible"
@@ -112,8 +116,15 @@ def meanings_of(key: str) -> dict[str, str]:
     name, _, kind = key.rpartition(":")
     known = (_OF_CODE if _CODE.fullmatch(kind) else _OF_COLUMN.get(kind, {})) if name else _OF_TABLE.get(kind, {})
     known = _OF_PLACEHOLDER if name and kind in PLACEHOLDERS else known
+    known = _of_zone() if name and kind == ZONE else known
     known = _OF_POPULATION if name == SAME_PATIENTS else known
     return {answer: meaning.format(name=name, kind=kind) for answer, meaning in known.items()}
+
+
+@cache
+def _of_zone() -> dict[str, str]:
+    zones = sorted(available_timezones() - {"localtime", "Factory"})  # These two are files, but no places.
+    return {zone: f"the times in {{name}} count on the day that they have in {zone}" for zone in zones}
 
 
 @dataclass(frozen=True)

@@ -28,6 +28,12 @@ _DECIMAL = re.compile(
 _MAX_EXACT_POWER = 10  # Spreadsheets shorten numbers of twelve digits or more automatically.
 
 
+class UuidText(str):
+    """The usual text of a UUID that a Parquet file stores as 16 bytes."""
+
+    __slots__ = ()
+
+
 def identifier(cell: object) -> str:
     """Return "17" for 17, 0017, 17.0, 17,0 and 1.7e+01, and the normalised text of a cell that is no whole number."""
     word = word_of(cell)

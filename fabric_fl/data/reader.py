@@ -17,7 +17,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, Question, meanings_of
+from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, ZONE, Question, meanings_of
 from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
 from fabric_fl.data.formats.column_buffer import new_buffer
 from fabric_fl.data.formats.delimited import text_layouts
@@ -143,7 +143,7 @@ def examine(
         and not (column is schema.group and schema.is_for_prediction)
     ]
     problems = [
-        *(_missing_column_problem(name, layout.head[number], header) for name in missing),
+        *(_missing_column_problem(name, layout, number, finder) for name in missing),
         *(Problem(duplicate_header_message(name, options)) for name, options in header.twice.items()),
     ]
     if problems:
@@ -327,7 +327,8 @@ def _check_options(schema: Schema, options: ReadingOptions) -> None:
         if not (answers := meanings_of(key)):
             raise _option_error(f"no question is called {key!r}", "Copy the option that is printed with the question.")
         if answer not in answers:
-            raise _option_error(f"{answer!r} is not an answer to {key}", f"Choose {' or '.join(answers)}.")
+            choices = "a time zone, such as Europe/Berlin" if key.endswith(f":{ZONE}") else " or ".join(answers)
+            raise _option_error(f"{answer!r} is not an answer to {key}", f"Choose {choices}.")
 
 
 def _option_error(message: str, remedy: str) -> TableError:
@@ -365,8 +366,13 @@ def _find_best_header(
     return *max(best, key=lambda candidate: len(candidate[0].head[candidate[1]])), sheets
 
 
-def _missing_column_problem(name: str, row: Row, header: Header) -> Problem:
-    unused = ", ".join(str(row[position]) for position in header.unused[:_MAX_LISTED_HEADERS])
+def _missing_column_problem(name: str, layout: Layout, number: int, finder: HeaderFinder) -> Problem:
+    row = layout.head[number]
+    with_unread = [*row, *layout.unread]
+    if layout.unread and (place := finder.read(with_unread).places.get(name)) is not None:
+        causes = (layout.unread[str(with_unread[at])] for at in place.positions.values() if at >= len(row))
+        return Problem(f"{name}: {'; '.join(causes)}. Export it as numbers, dates or text")
+    unused = ", ".join(str(row[position]) for position in finder.read(row).unused[:_MAX_LISTED_HEADERS])
     return Problem(f"no column for {name}", f"unused headers: {unused}" if unused else "")
 
 

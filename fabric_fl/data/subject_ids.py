@@ -7,12 +7,15 @@ import json
 import re
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from itertools import islice
 from typing import Self, TypeVar
+from uuid import UUID
 
 import numpy as np
 
-from fabric_fl.data.identifiers import Notation, identifier, is_rounded
+from fabric_fl.data.formats.source import decoded_bytes
+from fabric_fl.data.identifiers import Notation, UuidText, identifier, is_rounded
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING, heading, without_zeros, word_of
@@ -162,7 +165,7 @@ class GroupCells:
 
     @property
     def former(self) -> Mapping[int, int]:
-        """By fingerprint, the different one that releases up to 0.7.0 gave the same cell, such as 17,0."""
+        """By fingerprint, the different one that an earlier release gave the same cell, such as 17,0."""
         return self._known.former
 
     def settle(self, prints: Integers) -> Integers:
@@ -195,12 +198,19 @@ def possible_fingerprints(name: str) -> set[int]:
         spellings = {each for each in spellings if identifier(each) == word}
     elif word.endswith(",000"):
         spellings.add(word.removesuffix(",000"))
+    with suppress(ValueError):
+        spellings.add(_former_uuid(word))
     return {fingerprint(name), *map(_hash, spellings)}
 
 
 def _former_identifier(word: str) -> str:
     word = without_zeros(word)
     return (word.lstrip("0") or "0") if word.isdecimal() else word
+
+
+def _former_uuid(text: str) -> str:
+    """Return a Parquet file's UUID as releases up to 0.10.0 stored it, which took its bytes for text."""
+    return identifier(decoded_bytes(UUID(text).bytes))
 
 
 def _hash(word: str) -> int:
@@ -225,7 +235,9 @@ class _Fingerprints(dict[object, int]):
         else:
             fingerprint = _hash(word)
             self.notation.add(written)
-            if word != written and (former := _former_identifier(written)) != word:
+            if isinstance(cell, UuidText):
+                self.former[fingerprint] = _hash(_former_uuid(cell))
+            elif word != written and (former := _former_identifier(written)) != word:
                 self.former[fingerprint] = _hash(former)
         if len(self) < _CACHE_SIZE:
             self[cell] = fingerprint

@@ -36,7 +36,7 @@ class Table:
         questions: Questions that the owner has not answered yet. Each is also among the doubts.
         has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
         decimal: The decimal mark with which the numbers were read; None if either would do.
-        former_groups: By hash in `groups`, the one that releases up to 0.7.0 gave the same cell, if it differs.
+        former_groups: By hash in `groups`, the one that an earlier release gave the same cell, if it differs.
     """
 
     schema: Schema

@@ -14,7 +14,6 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from fabric_fl.data.sources import is_cursor, is_frame
-from fl_device.textfile import OR_WINDOWS
 
 if TYPE_CHECKING:
     import numpy as np
@@ -28,6 +27,7 @@ HEAD_ROWS = 50
 ROWS_OF_PART = 200
 """Rows that are transposed together: few enough to stay in the CPU cache, and out of the garbage collector's scans."""
 _ROWS_PER_FETCH = 5000
+_ESCAPES_TO_WINDOWS = {0xDC00 + byte: bytes([byte]).decode("cp1252", "replace") for byte in range(128, 256)}
 
 
 class Skipped(list[object]):
@@ -101,6 +101,7 @@ class Layout:
         text: The file, if it is a text with one separator between cells.
         damage: The `notes` that warn of lost records.
         formats: A function that reads a workbook's number formats, by row number and column index.
+        unread: By header, the note about each column that the rows lack, because it cannot be read.
     """
 
     name: str
@@ -118,6 +119,7 @@ class Layout:
     text: Text | None = None
     damage: tuple[str, ...] = ()
     formats: Callable[[], Mapping[tuple[int, int], str]] = field(default=dict, repr=False)
+    unread: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def is_text(self) -> bool:
@@ -143,7 +145,7 @@ def frame_layout(data: Any) -> Layout | None:
 def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
 
     def rows() -> Iterator[Row]:
-        return chain([header], map(native_row, _iter_frame_or_cursor_rows(data)))
+        return chain([header], map(_native_row, _iter_frame_or_cursor_rows(data)))
 
     return Layout(name, [header], rows, first=0, explicit=True)
 
@@ -158,7 +160,7 @@ def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:
     return iter(rows)
 
 
-def native_row(row: Any) -> Row:
+def _native_row(row: Any) -> Row:
     """Return a row of a DataFrame or a database with built-in Python values."""
     return [_CONVERTERS[type(cell)](cell) for cell in row]
 
@@ -170,7 +172,7 @@ class _Converters(dict[type, Callable[[Any], object]]):
         if kind.__name__ in ("NAType", "NaTType"):  # These are pandas' missing values.
             conversion: Callable[[Any], object] = _missing_cell_to_none
         elif kind is bytes:  # pandas.read_sas returns bytes if it has no encoding.
-            conversion = _decode_bytes_cell
+            conversion = decoded_bytes
         elif kind.__name__ == "datetime64":  # Python's datetime has no nanoseconds.
             conversion = _datetime64_to_datetime
         else:
@@ -196,8 +198,9 @@ def _datetime64_to_datetime(cell: Any) -> object:
     return cell.astype("datetime64[us]").item()
 
 
-def _decode_bytes_cell(cell: bytes) -> str:
-    return cell.decode("utf-8", OR_WINDOWS)
+def decoded_bytes(cell: bytes) -> str:
+    """Return the text of a cell that holds bytes: UTF-8, with any other bytes as Windows-1252."""
+    return cell.decode("utf-8", "surrogateescape").translate(_ESCAPES_TO_WINDOWS)
 
 
 _CONVERTERS = _Converters()

@@ -257,17 +257,19 @@ class ColumnParser:
             return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
         return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
 
-    def questions(self, values: Integers | None) -> Iterator[Question | None]:
+    def questions(self, reading: str, values: Integers | None) -> Iterator[Question | None]:
         """Yield questions to the table's owner about cells that can be parsed, but may have been misunderstood.
 
-        The questions concern swapped days and months, percentages, units, and codes such as 999 or NA for a missing
-        value. A check that finds nothing may yield None, which the caller skips.
+        The questions concern swapped days and months, time zones, percentages, units, and codes such as 999 or NA for a
+        missing value. A check that finds nothing may yield None, which the caller skips.
 
         Args:
+            reading: The column's decimal mark or date order.
             values: All the column's values; None to skip checks of their distribution, as in records for prediction.
         """
         if self._dates is not None:
             yield from self._dates.order_questions()
+            yield from self._dates.zone_questions(reading)
         if isinstance(self.column, Category):
             for word in sorted(self.candidates[NOTHING].placeholders - self._answers.keys()):
                 text = f"{self.column.name}: no level is called “{word}”. Does it stand for a missing value?"

@@ -11,6 +11,7 @@ import numpy.typing as npt
 
 from fabric_fl.data.clarifications import DAY_NUMBERS, ORDER, PARTIAL_DATES, Question
 from fabric_fl.data.options import ReadingOptions
+from fabric_fl.data.parsing.time_zones import UtcDays, utc_clock
 from fabric_fl.data.schema import Number
 from fabric_fl.data.values import Block, smallest_type
 from fabric_fl.data.words import folded, with_ascii_digits, without_zeros, word_of
@@ -24,6 +25,8 @@ YEAR_FIRST = "year-first"
 _POINTS_TOO = "month-first, also with points"  # An internal order, in which 03.04.2020 is also 4 March.
 _CACHE_SIZE = 200_000
 _MISSING, _MISFIT = 0, -1  # The codes of a missing and of an invalid date. Both give a missing duration.
+_YEAR_ONE = 1_000_101
+"""The code of a date in the year 1, which programs write for "unknown". Its own digits would mean 1901 or 2001."""
 _MONTHS = {
     name: number
     for names in (
@@ -105,7 +108,10 @@ class DateCells:
         self._has_open_points = options.dates == MONTH_FIRST
         swapped = [options.answers.get(f"{header}:{ORDER}") == "swapped" for header in headers]
         self._known = {
-            order: [_DateCache(order, missing, options.answers, is_swapped=each) for each in swapped]
+            order: [
+                _DateCache(order, missing, options.answers, header or "", is_swapped=each)
+                for header, each in zip(headers, swapped, strict=True)
+            ]
             for order in (*ORDERS, YEAR_FIRST)
         }
 
@@ -152,6 +158,10 @@ class DateCells:
             text = f"Some dates for {name} are numbers of days, such as 20089. Which program wrote them?"
             return Question.of(DAY_NUMBERS, text)
         return None
+
+    def zone_questions(self, order: str) -> Iterator[Question | None]:
+        """Yield a question for each column whose times in UTC seem to be local midnights, and None for any other."""
+        return (known.utc_days.question() for known in self._known[order])
 
     def order_questions(self) -> Iterator[Question]:
         """Yield a question for each column in which a spreadsheet seems to have swapped day and month.
@@ -236,11 +246,15 @@ class _DateCache(dict[object, int]):
 
     Attributes:
         order: That order, such as day first.
+        utc_days: Decides the day of a time in UTC.
         has_order: Whether any cell so far had a form such as 03/04/2020, whose meaning can depend on the order.
     """
 
-    def __init__(self, order: str, missing: frozenset[str], answers: Mapping[str, str], *, is_swapped: bool) -> None:
+    def __init__(
+        self, order: str, missing: frozenset[str], answers: Mapping[str, str], header: str, *, is_swapped: bool
+    ) -> None:
         self.order = order
+        self.utc_days = UtcDays(header, answers)
         self._missing = missing
         self._epoch = _EPOCHS.get(answers.get(DAY_NUMBERS, ""))
         self._partial = answers.get(PARTIAL_DATES)
@@ -255,6 +269,8 @@ class _DateCache(dict[object, int]):
 
     def _code_of_cell(self, cell: object) -> int:
         """Parse a cell into an integer yyyymmdd, or the sentinel for a missing or invalid date."""
+        if isinstance(cell, datetime) and cell.tzname() == "UTC":
+            cell = self.utc_days.day_of(cell)
         if isinstance(cell, date):  # This includes datetime.
             return _date_to_yyyymmdd(
                 date(cell.year, cell.day, cell.month) if self._is_swapped and cell.day <= 12 else cell
@@ -271,6 +287,11 @@ class _DateCache(dict[object, int]):
         code = _parse_date(word, self.order)
         if code == _MISFIT and self._partial is not None and (middle := _partial_date_code(word)) != _MISFIT:
             return middle if self._partial == "middle" else _MISSING
+        if code not in (_MISFIT, _YEAR_ONE) and (clock := utc_clock(word)) is not None:
+            century = 20_000_000 if code < 1_000_000 else 0  # Either century has the same next day.
+            day = date((code + century) // 10_000, code // 100 % 100, code % 100)
+            code = _date_to_yyyymmdd(self.utc_days.day_of(datetime.combine(day, clock)))
+            return code % 1_000_000 if century else code
         return code
 
 
@@ -341,13 +362,13 @@ def _valid_date_code(year: str, month: str, day: str) -> int:
             date(full, int(month), int(day))
         except ValueError:
             continue
-        return int(year) * 10_000 + int(month) * 100 + int(day)
+        return _YEAR_ONE if full == 1 else int(year) * 10_000 + int(month) * 100 + int(day)
     return _MISFIT
 
 
 def _date_to_yyyymmdd(day: date) -> int:
     plain = day.date() if isinstance(day, datetime) else day
-    return plain.year * 10_000 + plain.month * 100 + plain.day
+    return _YEAR_ONE if plain.year == 1 else plain.year * 10_000 + plain.month * 100 + plain.day
 
 
 def _expand_two_digit_years(codes: Codes, century: int) -> Codes:
@@ -363,14 +384,15 @@ def _day_numbers(codes: Codes) -> Codes:
 
 
 def days_of(
-    cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_swapped: bool, is_order_given: bool = False
-) -> list[str]:
-    """Convert date cells to ISO text such as 1980-12-31; "" if a date is missing, invalid or has a two-digit year.
+    header: str, cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_order_given: bool
+) -> tuple[list[str], Question | None]:
+    """Return a column's dates as ISO text such as 1980-12-31, and any question about their time zone.
 
-    If the table's owner has named the order (`is_order_given`), that order also applies to dates with points, such as
-    03.04.2020.
+    The text is "" if a date is missing, invalid or has a two-digit year. If the table's owner has named the order
+    (`is_order_given`), that order also applies to dates with points, such as 03.04.2020.
     """
     order = _order_with_points(cells) if is_order_given and order == MONTH_FIRST else order
-    known = _DateCache(order, frozenset(), answers, is_swapped=is_swapped)
+    known = _DateCache(order, frozenset(), answers, header, is_swapped=answers.get(f"{header}:{ORDER}") == "swapped")
     codes = (known[cell] for cell in cells)
-    return [f"{code // 10_000}-{code // 100 % 100:02d}-{code % 100:02d}" if code >= 1_000_000 else "" for code in codes]
+    days = [f"{code // 10_000}-{code // 100 % 100:02d}-{code % 100:02d}" if code > _YEAR_ONE else "" for code in codes]
+    return days, known.utc_days.question()

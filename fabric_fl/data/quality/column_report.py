@@ -57,7 +57,7 @@ class ColumnReport:
         can_check_distribution = (
             len(findings.problems) == problems and not self.each_by_itself and not self.schema.is_for_prediction
         )
-        for question in parser.questions(values if can_check_distribution else None):
+        for question in parser.questions(reading, values if can_check_distribution else None):
             findings.ask(question, parser.column.name)
         findings.doubts += filter(None, [parser.doubt(values) if can_check_distribution else None])
         findings.doubts += filter(None, [parser.formats.doubt() if parser.formats else None])

@@ -15,6 +15,7 @@ from fabric_fl.data import TableError, read_schema, read_table
 from fabric_fl.data.formats import parquet
 from fabric_fl.data.formats.extended_table import ExtendedTable
 from fabric_fl.data.formats.packing import pack_table
+from fabric_fl.data.formats.parquet_cells import ParquetColumn
 from fabric_fl.data.formats.parquet_footer import unpacked_bytes
 from fabric_fl.data.mapping.infer_schema import draft_schema
 from fabric_fl.workspace.columns import drafted_columns
@@ -90,7 +91,7 @@ def test_other_columns_may_hold_anything(tmp_path, schema, expected):
     table = read_table(tmp_path / "table.parquet", schema)
 
     assert list(table.records()) == expected
-    assert "the column visits holds lists or records, and is not read" in table.notes
+    assert "the column visits holds lists, records or intervals, and is not read" in table.notes
 
 
 def test_without_polars_the_error_names_the_extra(file, schema, monkeypatch):
@@ -144,7 +145,7 @@ def test_the_pages_give_the_size_without_compression(tmp_path):
 )
 def test_a_small_file_that_unpacks_beyond_the_limit_is_rejected_before_any_row(tmp_path, schema, monkeypatch, cells):
     monkeypatch.setattr(parquet, "MAX_BYTES", 1_000_000)
-    monkeypatch.setattr(parquet, "native_row", None)
+    monkeypatch.setattr(ParquetColumn, "cells", None)
     pl.select(late=cells).write_parquet(tmp_path / "small", statistics=False)
 
     assert (tmp_path / "small").stat().st_size < 20_000

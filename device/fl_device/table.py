@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import csv
 import re
+import sys
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from fractions import Fraction
@@ -20,8 +21,9 @@ import numpy as np
 import numpy.typing as npt
 
 from fl_device.errors import DeviceError
+from fl_device.garbling import NO_LEVEL, ListedWords, garbled_fault
 from fl_device.rows import RecordShape, ShiftedRows, classify_row
-from fl_device.textfile import BLANKS, Encoding, blanks_to_separator, encoding_of, encoding_warning, repair_torn_lines
+from fl_device.textfile import BLANKS, CODE_PAGES, blanks_to_separator, encoding_of, encoding_warning, repair_torn_lines
 from fl_device.totals import Totals
 from fl_device.words import folded, heading, minus_first, without_zeros
 
@@ -35,6 +37,8 @@ _PLAIN = re.compile(r"[+-]?(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:e[+-]?[0-9]{1,3})?
 _GROUPED = re.compile(r"[+-]?[1-9][0-9]{0,2}[.,][0-9]{3}")
 """A number whose separator may mark thousands or three decimals, such as 1,234."""
 _MARKED = re.compile(r"[+-]?[0-9]*[.,][0-9.,]*(?:[eE][+-]?[0-9]+)?")
+_NOT_UTF_8 = re.compile("[\udc80-\udcff]")  # what `surrogateescape` leaves of such bytes
+_LONGEST_PART_OF_LETTER = 3  # bytes
 _MISFIT = np.inf  # marks a cell that does not fit the schema
 MAX_SKIPPED_SHARE = 0.05
 """Up to this share of the records may be skipped for an invalid cell. More suggest that the file is misread."""
@@ -64,7 +68,8 @@ class Table:
     def __init__(
         self, path: Path, columns: list[dict[str, Any]], decimal: str | None = None, encoding: str | None = None
     ) -> None:
-        text, self.note = _read_text_file(path, encoding, str(columns))
+        text, self._guess = _read_text_file(path, encoding)
+        self.note = encoding_warning(self._guess)
         if not text.strip():
             raise DeviceError("FL-DATA-EMPTY", f"{path.name} is empty")
         try:
@@ -90,6 +95,9 @@ class Table:
                 else _parse_category_column(column, cells)
             )
         keep = _are_records(records, read, columns)
+        for column, values in zip(columns, read):
+            if column["kind"] == "category":
+                _reject_garbled_words(records, column, values, keep, self._guess)
         uneven = _uneven_rows_warning(records, keep)
         misfits = np.isinf(read) & keep
         skipped = _skipped_rows_warning(records, columns, misfits, int(keep.sum()))
@@ -219,18 +227,32 @@ def _line_has_separator(text: str, number: int) -> bool:
     return any(separator in line for separator in _SEPARATORS)
 
 
-def _read_text_file(path: Path, encoding: str | None, known: str) -> tuple[str, str | None]:
+def _read_text_file(path: Path, encoding: str | None) -> tuple[str, str | None]:
+    """Return a file's text, and its code page if that is a guess."""
     try:
-        detected = encoding_of(path, known) if encoding is None else Encoding(encoding)
-        if detected is None and path.stat().st_size:
+        if encoding is None and sys.version_info < (3, 10):  # chardet needs that version.
+            return _read_utf_8(path), None
+        chosen = encoding or encoding_of(path)
+        if chosen is None:
             raise DeviceError("FL-DATA-FILE", f"{path.name} is not a text file")
-        detected = detected or Encoding("utf-8")
-        with path.open(encoding=detected.name, errors=detected.errors, newline="") as file:
-            return repair_torn_lines(file.read()), encoding_warning(detected.guess)
+        with path.open(encoding=chosen, errors="replace", newline="") as file:
+            return repair_torn_lines(file.read()), chosen if encoding is None and chosen in CODE_PAGES else None
     except LookupError as error:
         raise DeviceError("FL-DATA-FILE", f"there is no encoding {encoding!r}", "Name one such as cp1250.") from error
     except OSError as error:
         raise DeviceError("FL-DATA-FILE", f"{path} cannot be read: {error.strerror}") from error
+
+
+def _read_utf_8(path: Path) -> str:
+    with path.open(encoding="utf-8-sig", errors="surrogateescape", newline="") as file:
+        text = repair_torn_lines(file.read())
+    if _NOT_UTF_8.search(text, 0, len(text) - _LONGEST_PART_OF_LETTER):  # The last letter may still be being written.
+        raise DeviceError(
+            "FL-DATA-FILE",
+            f"{path.name} is not in UTF-8, and Python 3.9 cannot find its encoding",
+            "Name it, as in --encoding cp1252 or --encoding utf-16, or use Python 3.10 or newer.",
+        )
+    return _NOT_UTF_8.sub("\ufffd", text)
 
 
 def _split_into_rows(path: Path, text: str, separator: str, limit: int | None = None) -> Iterator[list[str]]:
@@ -423,6 +445,24 @@ def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
             known[cell] = _parse_category_cell(column, folded(cell))
         codes[index] = known[cell]
     return codes
+
+
+def _reject_garbled_words(
+    found: _ParsedTable, column: dict[str, Any], codes: Float64, keep: npt.NDArray[np.bool_], guess: str | None
+) -> None:
+    """Raise an error if a wrong encoding seems to have garbled a category's levels in the records `keep`."""
+    listed, cells = ListedWords(column.get("listed", ()), guess), found.column(found.places[column["name"]][0])
+    is_unknown = codes == column["words"].get("*", _MISFIT)
+    rows = {cells[row]: row for row in np.flatnonzero(is_unknown & keep)[::-1]}
+    rows = {cell: row for cell, row in rows.items() if cell and folded(cell) not in column["words"]}
+    remedy = "Pass --encoding to fl-device, or --level to your organisation's `participant run`."
+    for cell, row in sorted(rows.items(), key=lambda pair: pair[1]):
+        if (original := listed.original_of(cell)) is not None:
+            message = f"row {found.first + row}, {column['name']}: {garbled_fault(original)}"
+            raise DeviceError("FL-DATA-INVALID", message, remedy)
+    has_level = (keep & ~is_unknown & ~np.isnan(codes)).any()
+    if listed.may_hide_garbling and not has_level and not all(map(str.isascii, rows)):
+        raise DeviceError("FL-DATA-INVALID", f"{column['name']}: {NO_LEVEL}", remedy)
 
 
 def _parse_category_cell(column: dict[str, Any], word: str) -> float:

@@ -47,6 +47,7 @@ from fabric_fl.data.table import Table
 from fabric_fl.data.values import Block, Mask
 from fabric_fl.data.words import heading, word_of
 from fl_device.rows import HEADERS, classify_row
+from fl_device.textfile import GUESSED
 
 _MAX_LISTED_HEADERS = 20
 _SPARSE_ROW_DIVISOR = 2  # A row is checked for being a note or total if half of its cells or more are empty or invalid.
@@ -104,7 +105,8 @@ def read_new_records(data: Any, schema: Schema, options: ReadingOptions | None =
 def _table_or_raise(examined: Examination) -> Table:
     if examined.table is None or examined.problems:
         more = f"; and {len(examined.problems) - 3} more" if len(examined.problems) > 3 else ""
-        raise TableError("; ".join(problem.text for problem in examined.problems[:3]) + more)
+        guess = "".join(f"; {note}" for note in examined.notes if note.startswith(GUESSED))  # It may be the cause.
+        raise TableError("; ".join(problem.text for problem in examined.problems[:3]) + more + guess)
     return examined.table
 
 
@@ -133,7 +135,7 @@ def examine(
     if is_folder(data):
         return Examination(open_table(Path(data), schema), ())
     finder = HeaderFinder(schema, chosen)
-    layouts = layouts_of(data, chosen, schema, any_size=folder is not None)
+    layouts = layouts_of(data, chosen, any_size=folder is not None)
     layout, number, header, sheets = _find_best_header(layouts, finder, len(schema.file_columns))
     missing = [
         column.name
@@ -178,7 +180,7 @@ def with_earlier_options(
         return chosen
     headers = {
         heading(name)
-        for layout in layouts_of(data, chosen, schema)
+        for layout in layouts_of(data, chosen)
         for row in layout.head
         for name in (*distinct_names(row), *row)
         if isinstance(name, str)
@@ -213,7 +215,7 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
         return []
     chosen = options or ReadingOptions()
     layout, number, header, _ = _find_best_header(
-        layouts_of(data, chosen, schema), HeaderFinder(schema, chosen), len(schema.file_columns)
+        layouts_of(data, chosen), HeaderFinder(schema, chosen), len(schema.file_columns)
     )
     return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
 
@@ -224,9 +226,7 @@ def find_header(data: Any, schema: Schema, options: ReadingOptions) -> tuple[Lay
     Raises:
         TableError: The data is not a table, is too large, or is ambiguous.
     """
-    return _find_best_header(
-        layouts_of(data, options, schema), HeaderFinder(schema, options), len(schema.file_columns)
-    )[:2]
+    return _find_best_header(layouts_of(data, options), HeaderFinder(schema, options), len(schema.file_columns))[:2]
 
 
 def numbered_rows(
@@ -244,9 +244,7 @@ def numbered_rows(
     return layout, layout.head[number], fitted
 
 
-def layouts_of(
-    data: Any, options: ReadingOptions, schema: Schema | None = None, *, any_size: bool = False
-) -> list[Layout]:
+def layouts_of(data: Any, options: ReadingOptions, *, any_size: bool = False) -> list[Layout]:
     """Return each plausible way (`Layout`) to read a file, a DataFrame or a cursor as rows of cells.
 
     They differ in the separator of a text file, the sheet of a workbook, or the rows that form the header.
@@ -254,7 +252,6 @@ def layouts_of(
     Args:
         data: The table.
         options: Reading options that resolve ambiguities in the table.
-        schema: A schema. Its column and level names, if the file contains them, help to detect the character encoding.
         any_size: Whether a text or Parquet file may exceed the size limit for reading into memory.
 
     Raises:
@@ -282,8 +279,8 @@ def layouts_of(
         excluded = [key for key, answer in options.answers.items() if answer == "exclude"]
         layouts = sheet_layouts(path, options.sheet, excluded=excluded)
     else:
-        known, by_line = "" if schema is None else str(schema.to_json()), options.answers.get(QUOTED_ROWS) == "rows"
-        layouts = text_layouts(path, options.encoding, known, any_size=any_size, by_line=by_line)
+        by_line = options.answers.get(QUOTED_ROWS) == "rows"
+        layouts = text_layouts(path, options.encoding, any_size=any_size, by_line=by_line)
     layouts = [variant for layout in layouts for variant in header_variants(layout)]
     if is_workbook(start) and (options.sheet == ALL_SHEETS or "/" in (options.sheet or "")):
         return [joined_sheets(layouts, is_chosen=options.sheet != ALL_SHEETS)]
@@ -422,6 +419,7 @@ class _RowReader:
                 options,
                 folder,
                 self._qualifiers.applied(column.name),
+                layout.guessed_encoding,
             )
             for column in schema.file_columns
         ]

@@ -20,8 +20,7 @@ from fabric_fl.data.formats.source import HEAD_ROWS, ROWS_OF_PART, Layout, Multi
 from fabric_fl.data.parsing.header import header_row
 from fl_device.textfile import (
     BLANKS,
-    OR_WINDOWS,
-    Encoding,
+    CODE_PAGES,
     blanks_to_separator,
     encoding_of,
     encoding_warning,
@@ -45,14 +44,13 @@ _SEPARATED = re.compile(r"[;|,]$")  # If cells end like this, spaces are not the
 
 
 def text_layouts(
-    path: Path, encoding: str | None = None, known: str = "", *, any_size: bool = False, by_line: bool = False
+    path: Path, encoding: str | None = None, *, any_size: bool = False, by_line: bool = False
 ) -> list[Layout]:
     """Return the candidate ways (layouts) to split a text file into cells, one for each likely separator.
 
     Args:
         path: The file.
         encoding: The file's encoding; None to detect it.
-        known: Text with words that the file may contain, such as the schema. It helps to detect the encoding.
         any_size: Whether the file may exceed `MAX_BYTES`, the limit for reading into memory.
         by_line: Whether every line is one row, so that an unclosed quotation mark is an ordinary character.
 
@@ -66,8 +64,9 @@ def text_layouts(
             code="FL-DATA-SIZE",
             remedy=PACK_REMEDY,
         )
-    chosen = _detect_encoding(path, known) if encoding is None else _explicit_encoding(encoding)
-    note = encoding_warning(chosen.guess)
+    chosen = encoding or _detect_encoding(path)
+    guess = chosen if encoding is None and chosen in CODE_PAGES else None
+    note = encoding_warning(guess)
     damage = _zero_bytes_warnings(_Text(path, chosen, ",", by_line))
     notes = damage if note is None else (note, *damage)
     layouts: list[Layout] = []
@@ -95,6 +94,7 @@ def text_layouts(
                     notes=notes,
                     text=None if exact else text,
                     damage=damage,
+                    guessed_encoding=guess,
                 )
             )
     if errors and not layouts:
@@ -153,20 +153,15 @@ def _with_row_name_header(rows: Callable[[], Iterator[Row]]) -> Iterator[Row]:
     yield from lines
 
 
-def _explicit_encoding(encoding: str) -> Encoding:
-    """Return the `Encoding` for a name that the user gave. UTF-8 falls back to Windows-1252 for invalid bytes."""
-    return Encoding(encoding, OR_WINDOWS if encoding.startswith("utf-8") else "replace")
-
-
-def _detect_encoding(path: Path, known: str) -> Encoding:
-    """Guess a text file's character encoding, helped by `known`, a text with words that the file may contain.
+def _detect_encoding(path: Path) -> str:
+    """Return Python's name of a text file's encoding.
 
     Raises:
         TableError: The file is empty, or is not text.
     """
     if not path.stat().st_size:
         raise TableError(f"{path.name} is empty", remedy="Export it again.")
-    encoding = encoding_of(path, known)
+    encoding = encoding_of(path)
     if encoding is None:
         raise TableError(f"{path.name} is neither text nor a workbook", remedy="Save it as CSV or as .xlsx.")
     return encoding
@@ -180,7 +175,7 @@ class _Text:
     """
 
     path: Path
-    encoding: Encoding
+    encoding: str
     separator: str
     by_line: bool
 
@@ -193,12 +188,12 @@ class _Text:
     def opened(self, skipped: int = 0) -> Iterator[TextIO]:
         """Open the text file as a context manager, positioned after its first `skipped` rows."""
         try:
-            with self.path.open(encoding=self.encoding.name, errors=self.encoding.errors, newline="") as file:
+            with self.path.open(encoding=self.encoding, errors="replace", newline="") as file:
                 deque(islice(self._split_into_rows(file), skipped), 0)
                 yield file
         except LookupError as error:
             raise TableError(
-                f"there is no encoding {self.encoding.name!r}", remedy="Name one such as cp1250 or utf-16."
+                f"there is no encoding {self.encoding!r}", remedy="Name one such as cp1250 or utf-16."
             ) from error
         except OSError as error:
             raise TableError(f"{self.path} cannot be read: {error.strerror}", code="FL-DATA-FILE") from None

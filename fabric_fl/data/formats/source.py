@@ -102,6 +102,7 @@ class Layout:
         damage: The `notes` that warn of lost records.
         formats: A function that reads a workbook's number formats, by row number and column index.
         unread: By header, the note about each column that the rows lack, because it cannot be read.
+        guessed_encoding: The code page in which a text file is read, if that is a guess.
     """
 
     name: str
@@ -120,6 +121,7 @@ class Layout:
     damage: tuple[str, ...] = ()
     formats: Callable[[], Mapping[tuple[int, int], str]] = field(default=dict, repr=False)
     unread: Mapping[str, str] = field(default_factory=dict)
+    guessed_encoding: str | None = None
 
     @property
     def is_text(self) -> bool:

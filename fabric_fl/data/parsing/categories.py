@@ -2,7 +2,7 @@
 
 A cell's normalised text is a "word". The schema and common usage give words their meanings. The table's owner adds
 more (`said`) in a web form, or with `--yes died=2`, `--no` and `--level`. An unknown word makes its cell invalid,
-unless a level has the alias `*`, or the word gets the code `OTHER`.
+unless a level has the alias `*`, or the word gets the code `OTHER`. A garbled level is always invalid.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from fabric_fl.data.parsing.units import Quantity
 from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.values import Block, Integers, smallest_type
 from fabric_fl.data.words import ERRORS, NO, PLACEHOLDERS, YES, folded, with_ascii_digits, without_zeros, word_of
+from fl_device.garbling import ListedWords
 
 _CACHE_SIZE = 20_000
 _MISFIT = -2  # The code of an invalid cell, which the reader reports to the table's owner.
@@ -36,13 +37,18 @@ class WordCells:
         column: The column's definition in the schema.
         missing: Normalised texts that mean a missing value. A text that the column itself defines keeps that meaning.
         said: The meanings that the owner has given to words: 1 for yes and 0 for no, or a level's index.
+        listed: The schema's words, of which a garbled one must not count as the level with the alias `*`.
     """
 
     def __init__(
-        self, column: YesNo | Category, missing: frozenset[str], said: Mapping[str, int] | None = None
+        self,
+        column: YesNo | Category,
+        missing: frozenset[str],
+        said: Mapping[str, int] | None = None,
+        listed: ListedWords | None = None,
     ) -> None:
         self._known = _CodeCache(
-            words_of(column, said) | ({"*": OTHER} if said and isinstance(column, YesNo) else {}), missing
+            words_of(column, said) | ({"*": OTHER} if said and isinstance(column, YesNo) else {}), missing, listed
         )
         highest = OTHER if isinstance(column, YesNo) else len(column.levels)
         self._type = smallest_type(_MISFIT, highest)
@@ -51,6 +57,10 @@ class WordCells:
     def placeholders(self) -> Mapping[object, str]:
         """The cells so far that got the code of `*`, although they may stand for a missing value, with their words."""
         return self._known.placeholders
+
+    def has_only_foreign_words(self, values: Integers) -> bool:
+        """Return whether none of a category's `values` is a listed level, and an unknown word was beyond ASCII."""
+        return self._known.has_foreign_word and not ((values >= 0) & (values != self._known.other)).any()
 
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
         """Map each distinct normalised text in a yes-no or categorical column's cells to its integer code.
@@ -111,6 +121,13 @@ def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
     return words if isinstance(column, Category) else words | {"na", "n/a", "null"}
 
 
+def listed_words(column: Column, missing: Iterable[str]) -> list[str]:
+    """Return a category's levels, aliases and words for a missing value, as they are spelt; none for other columns."""
+    if not isinstance(column, Category):
+        return []
+    return [*(word for level in column.levels for word in (level.name, *level.aliases)), *column.missing, *missing]
+
+
 def is_code(word: str) -> bool:
     """Return whether a cell's text is an integer, such as 1 or 2, and not a word that says what it means."""
     return word.lstrip("-").isdecimal()
@@ -119,9 +136,12 @@ def is_code(word: str) -> bool:
 class _CodeCache(dict[object, int]):
     """A cache that maps the cells of a yes-no or categorical column to integers: 1, 0, or a level's index."""
 
-    def __init__(self, words: dict[str, int], missing: frozenset[str]) -> None:
+    def __init__(self, words: dict[str, int], missing: frozenset[str], listed: ListedWords | None) -> None:
         self._words = words
         self._missing = missing
+        self._listed = listed
+        self.other = words.get("*", _MISFIT)
+        self.has_foreign_word = False
         self.placeholders: dict[object, str] = {}
 
     def __missing__(self, cell: object) -> int:
@@ -143,6 +163,9 @@ class _CodeCache(dict[object, int]):
                 return self._words[spelled]
             if spelled in self._missing:
                 return _MISSING
+        if self._listed is not None and self._listed.original_of(str(cell)) is not None:
+            return _MISFIT
+        self.has_foreign_word |= not word.isascii()
         if "*" in self._words and word in PLACEHOLDERS:
             self.placeholders[cell] = word
-        return self._words.get("*", _MISFIT)
+        return self.other

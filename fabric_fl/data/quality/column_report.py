@@ -52,6 +52,7 @@ class ColumnReport:
             values = meanings.settle(values)
             findings.notes += filter(None, [meanings.note()])
         problems = len(findings.problems)
+        findings.problems += filter(None, [parser.encoding_problem(values)])
         if not has_question:  # A question about the words replaces the messages about single cells.
             self._report_column_problems(parser, reading)
         can_check_distribution = (

@@ -186,61 +186,6 @@ def test_blanks_within_a_header_that_the_schema_does_not_know_separate_nothing(p
         assert problems(rows.replace("\t", separator)) == ["no column for age"]
 
 
-WARDS = """
-columns:
-- {name: ward, kind: category, levels: [Köln, Süd, Café]}
-- {name: sick, kind: yes-no}
-target: sick
-"""
-
-
-@pytest.mark.parametrize(
-    ("encoding", "line_end", "page"),
-    [
-        ("utf-8", "\n", None),
-        ("utf-16", "\r\n", None),
-        ("cp1252", "\r\n", "Windows-1252"),
-        ("mac_roman", "\r", "Mac Roman"),  # Excel for Mac
-        ("mac_roman", "\n", "Mac Roman"),
-        ("cp850", "\r\n", "code page 850 of MS-DOS"),
-    ],
-)
-def test_code_page_is_recognised_from_its_words_and_reported(tmp_path, encoding, line_end, page):
-    (tmp_path / "schema.yaml").write_text(WARDS, encoding="utf-8")
-    schema = read_schema(tmp_path / "schema.yaml")
-    path = tmp_path / "table.csv"
-    path.write_bytes("ward,sick\nKöln,yes\nSüd,no\nCafé,no\n".replace("\n", line_end).encode(encoding))
-
-    table = read_table(path, schema)
-
-    assert [record["ward"] for record in table.records()] == ["Köln", "Süd", "Café"]
-    assert [note.partition("is read as ")[2].partition(":")[0] for note in table.notes] == ([page] if page else [])
-
-
-@pytest.mark.parametrize(
-    ("ward", "encoding"), [("Köln", "mac_roman"), ("Łódź", "cp1250"), ("Москва", "cp1251"), ("Muğla", "cp1254")]
-)
-def test_words_of_the_schema_determine_the_code_page(tmp_path, ward, encoding):
-    (tmp_path / "schema.yaml").write_text(WARDS.replace("Köln", ward), encoding="utf-8")
-    path = tmp_path / "table.csv"
-    path.write_bytes(f"ward,sick\n{ward},yes\n".encode(encoding))
-    (record,) = read_table(path, read_schema(tmp_path / "schema.yaml")).records()
-    assert record["ward"] == ward
-
-
-def test_wrong_encoding_guess_is_reported_and_can_be_overridden(tmp_path):
-    (tmp_path / "schema.yaml").write_text(WARDS.replace("Café", "Łódź"), encoding="utf-8")
-    schema = read_schema(tmp_path / "schema.yaml")
-    path = tmp_path / "table.csv"
-    path.write_bytes("ward,sick\nŁódź,yes\n".encode("cp852"))
-    examined = examine(path, schema)
-    assert [problem.text for problem in examined.problems] == ["row 2, ward: is not one of the levels"]
-    assert "or another one such as cp1250" in examined.notes[0]
-    assert next(read_table(path, schema, ReadingOptions(encoding="cp852")).records())["ward"] == "Łódź"
-    path.write_bytes("ward,größe\nŁódź,1\n".encode("cp852"))
-    assert "--encoding" in examine(path, schema).notes[0]  # also where a column is missing
-
-
 def test_units_in_header_cell_or_option_are_converted_to_the_schemas_unit(read):
     assert [row["glucose"] for row in read("age,glucose mmol/l,sex,sick\n64,5.5,f,yes\n37,10,m,no\n")] == [
         "99.1",

@@ -14,11 +14,10 @@ from uuid import UUID
 
 import numpy as np
 
-from fabric_fl.data.formats.source import decoded_bytes
 from fabric_fl.data.identifiers import Notation, UuidText, identifier, is_rounded
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.values import Block, Integers
-from fabric_fl.data.words import NOTHING, heading, without_zeros, word_of
+from fabric_fl.data.words import NOTHING, decoded_bytes, heading, without_zeros, word_of
 
 T = TypeVar("T")
 
@@ -199,7 +198,7 @@ def possible_fingerprints(name: str) -> set[int]:
     elif word.endswith(",000"):
         spellings.add(word.removesuffix(",000"))
     with suppress(ValueError):
-        spellings.add(_former_uuid(word))
+        spellings |= {str(UUID(word)), _former_uuid(word)}
     return {fingerprint(name), *map(_hash, spellings)}
 
 

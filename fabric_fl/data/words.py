@@ -65,6 +65,7 @@ _PERSONAL_IN_CHINESE = re.compile(
     "(住院|门诊|門診|病案|病历|病歷|就诊|登记|患者|病人|医保|社保|护照|证件|卡|序|编|編|床)(号|號|番号)|身份[证證]|(患者|病人)id|姓名|氏名|电话|電話|手机|[地住]址"
 )
 _BIRTHDAY_IN_CHINESE = re.compile("出生(日|年|时间)|生日|生年月日")
+_ESCAPES_TO_WINDOWS = {0xDC00 + byte: bytes([byte]).decode("cp1252", "replace") for byte in range(128, 256)}
 _DIGIT = re.compile(r"(?![0-9])\d")
 
 
@@ -83,3 +84,8 @@ def is_birthday(header: str) -> bool:
 def with_ascii_digits(word: str) -> str:
     """Return a word with 0 to 9 for the digits of other scripts, such as Arabic, Persian and Devanagari."""
     return word if word.isascii() else _DIGIT.sub(lambda digit: str(unicodedata.decimal(digit[0])), word)
+
+
+def decoded_bytes(cell: bytes) -> str:
+    """Return the text of a cell that holds bytes: UTF-8, with any other bytes as Windows-1252."""
+    return cell.decode("utf-8", "surrogateescape").translate(_ESCAPES_TO_WINDOWS)

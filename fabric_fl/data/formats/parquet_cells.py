@@ -13,8 +13,8 @@ from zoneinfo import ZoneInfo
 import numpy as np
 import polars as pl
 
-from fabric_fl.data.formats.source import decoded_bytes
 from fabric_fl.data.identifiers import UuidText
+from fabric_fl.data.words import decoded_bytes
 
 _PER_SECOND = {"ms": 10**3, "us": 10**6, "ns": 10**9}
 _EPOCH, _UTC_EPOCH, _FIRST_DAY = datetime(1970, 1, 1), datetime(1970, 1, 1, tzinfo=UTC), date(1970, 1, 1)

@@ -14,6 +14,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Protocol, TextIO
 
 from fabric_fl.data.sources import is_cursor, is_frame
+from fabric_fl.data.words import decoded_bytes
 
 if TYPE_CHECKING:
     import numpy as np
@@ -27,7 +28,6 @@ HEAD_ROWS = 50
 ROWS_OF_PART = 200
 """Rows that are transposed together: few enough to stay in the CPU cache, and out of the garbage collector's scans."""
 _ROWS_PER_FETCH = 5000
-_ESCAPES_TO_WINDOWS = {0xDC00 + byte: bytes([byte]).decode("cp1252", "replace") for byte in range(128, 256)}
 
 
 class Skipped(list[object]):
@@ -198,11 +198,6 @@ def _numpy_scalar_to_python(cell: Any) -> object:
 
 def _datetime64_to_datetime(cell: Any) -> object:
     return cell.astype("datetime64[us]").item()
-
-
-def decoded_bytes(cell: bytes) -> str:
-    """Return the text of a cell that holds bytes: UTF-8, with any other bytes as Windows-1252."""
-    return cell.decode("utf-8", "surrogateescape").translate(_ESCAPES_TO_WINDOWS)
 
 
 _CONVERTERS = _Converters()

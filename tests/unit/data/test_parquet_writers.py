@@ -83,6 +83,15 @@ def test_people_who_were_stored_under_the_bytes_of_their_uuid_are_recognised_and
     assert history.copy().groups.tolist() == np.delete(stored, person).tolist()
 
 
+@pytest.mark.parametrize("typed", [IDS[1], f"{{{IDS[1].upper()}}}", IDS[1].replace("-", "")])
+def test_a_uuid_is_erased_however_it_is_typed(tmp_path, typed):
+    table, history = read_table(DUCKDB, SCHEMA), AnalysisHistory(tmp_path)
+    history.add("stays", PastAnalysis("stays", 10, RecordHashes.of_table(history.hasher, table, ["sick"])), table)
+
+    assert forget_patient(MemoryLedger(["Org1MSP"]).client("Org1MSP"), tmp_path, typed).found == ("stays",)
+    assert history.copy().groups.tolist() == [hashed(IDS[place]) for place in (0, 2, 3)]
+
+
 @pytest.mark.parametrize(("file", "header"), [(DUCKDB, "leave"), (FILES / "pandas.parquet", "huge")])
 def test_a_column_that_cannot_be_read_is_an_error_only_if_the_schema_needs_it(file, header, capfd):
     assert any(note.startswith(f"the column {header} ") for note in read_table(file, SCHEMA).notes)

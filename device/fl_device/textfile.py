@@ -33,11 +33,12 @@ BLANKS = "\x1f"
 
 _CERTAIN = ("ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32")
 _BLOCK = 4096
-_SAMPLE = 1 << 20
-_CONTEXT = 256  # A sample begins at a multiple of this, which keeps the two bytes of a letter in UTF-16 together.
+_SAMPLE = 1 << 18  # chardet weighs no more.
 _ZERO_RUN = re.compile(rb"\0{4,}")
 """A run of zero bytes, which a power cut leaves where a program was writing."""
-_ASCII, _BEYOND_ASCII = bytes(range(128)), bytes(range(128, 256))
+_BEYOND_ASCII = bytes(range(128, 256))
+_RUN_BEYOND_ASCII = re.compile(rb"[\x80-\xff]+")
+_SEPARATORS_TO_SPACES = bytes.maketrans(b",;\t", b"   ")  # A vertical bar can be half of an East Asian character.
 
 _BETWEEN_BLANKS = re.compile(r'"(?:[^"]|"")*"|[^\s"]+')
 _TORN = re.compile(r"[^\r\n\0]*\0{4,}(?=[^\0\r\n,;\t|\" ]|\Z)")
@@ -52,7 +53,7 @@ def encoding_of(path: Path) -> str | None:
     """
     import chardet
 
-    sample = _without_zero_runs(_sample(path))
+    sample = _as_prose(_without_zero_runs(_sample(path)))
     found = chardet.detect(sample, max_bytes=_SAMPLE, include_encodings=(*_CERTAIN, *CODE_PAGES), compat_names=False)
     return found["encoding"]
 
@@ -89,8 +90,7 @@ def _sample(path: Path) -> bytes:
     with path.open("rb") as file:
         for block in iter(partial(file.read, _BLOCK), b""):
             if not block.isascii():
-                skipped = len(block) - len(block.lstrip(_ASCII))
-                return block[skipped - skipped % _CONTEXT :] + file.read(_SAMPLE - _BLOCK)
+                return block + file.read(_SAMPLE - _BLOCK)
             if not beginning and any(block):
                 beginning = block
     return beginning
@@ -100,3 +100,20 @@ def _without_zero_runs(sample: bytes) -> bytes:
     """Remove the runs of zero bytes, each with the part of a character that the power cut may have left before it."""
     *torn, last = _ZERO_RUN.split(sample) if b"\0\0\0\0" in sample else [sample]
     return b"".join(part.rstrip(_BEYOND_ASCII) for part in torn) + last
+
+
+def _as_prose(sample: bytes) -> bytes:
+    """Return the first line and those with new bytes beyond ASCII, with spaces between their cells.
+
+    chardet knows the letters of prose, whereas a table repeats a few words between separators.
+    """
+    if sample.isascii() or b"\0" in sample:  # In UTF-16, a line does not end with a single byte.
+        return sample
+    lines: list[bytes] = []
+    seen: set[bytes] = set()
+    for line in sample.splitlines(keepends=True):
+        runs = _RUN_BEYOND_ASCII.findall(line)
+        if not lines or not seen.issuperset(runs):
+            lines.append(line)
+            seen.update(runs)
+    return b"".join(lines).translate(_SEPARATORS_TO_SPACES)

@@ -84,6 +84,14 @@ def test_the_first_letters_beyond_ascii_may_come_late(written, encoding):
     assert encoding_of(written(text.encode(encoding))) == encoding
 
 
+@pytest.mark.parametrize(
+    ("words", "encoding"),
+    [(["男", "女"], "gb18030"), (["2024年1月30日"], "gb18030"), (["léger", "sévère"], "cp1252"), (WARDS, "utf-16-le")],
+)
+def test_a_few_words_that_a_table_repeats_suffice(written, words, encoding):
+    assert encoding_of(written(text_of(words * 300).encode(encoding))) == encoding
+
+
 def test_a_letter_that_a_power_cut_has_torn_does_not_change_the_encoding(wards):
     content = text_of(WARDS).encode() + b"K\xc3" + bytes(5000) + "Süd,1\n".encode()
 

@@ -14,6 +14,7 @@ from itertools import chain, islice, takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, TextIO
 
+from fabric_fl._util.text import format_bytes
 from fabric_fl.data.clarifications import QUOTED_ROWS
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.source import HEAD_ROWS, ROWS_OF_PART, Layout, Multiline, Row
@@ -60,7 +61,7 @@ def text_layouts(
     size = path.stat().st_size
     if size > MAX_BYTES and not any_size:
         raise TableError(
-            f"{path.name} has {size / 1e9:.1f} GB, and up to {MAX_BYTES / 1e9:.1f} GB are read",
+            f"{path.name} has {format_bytes(size)}, and up to {format_bytes(MAX_BYTES)} are read",
             code="FL-DATA-SIZE",
             remedy=PACK_REMEDY,
         )

@@ -16,6 +16,7 @@ from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, nex
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.inheritance import inheritable_fields
 from fabric_fl.tasks.own_rules import require_no_own_rule
+from fabric_fl.tasks.taskfields import require_enough_for_rule
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Lengths, Task
 from fl_chaincode.specification import narrow_bits
@@ -91,6 +92,8 @@ def next_task(
                 remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
             )
         spec |= _masking_fields(task, trainers)
+    if task.min_updates >= task.aggregation.groups:  # Its creator has not asked for fewer updates than the rule needs.
+        require_enough_for_rule(spec, f" in a task file with `model: {{from: {task.id}}}`")
     spec = with_guard(spec, newest, inherited_choice(task, spec), inherited_lengths(task, lengths, spec))
     return TaskDraft(spec, newest)
 

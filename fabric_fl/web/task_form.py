@@ -28,7 +28,14 @@ from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
-from fabric_fl.tasks.taskfields import FIELDS, MAX_WEIGHT_RATIO, NO_DEADLINE, RECOMMENDED_SCORING, default_min_updates
+from fabric_fl.tasks.taskfields import (
+    FIELDS,
+    MAX_WEIGHT_RATIO,
+    NO_DEADLINE,
+    RECOMMENDED_SCORING,
+    default_min_updates,
+    require_enough_for_rule,
+)
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode import canonical
 from fl_chaincode.args import MAX_LIST
@@ -139,6 +146,7 @@ def draft_from_form(
         spec["sending"] = "sealed"  # An update then takes one transaction instead of two.
     if spec["min_updates"] == "":
         spec["min_updates"] = default_min_updates(spec)
+        require_enough_for_rule(spec)
     if "bits" in like:  # The compressed width of an update depends on whether it is masked.
         spec["bits"] = narrow_bits(is_masked="masking" in spec)
     guard = _GUARD_CHOICES.get(values.get("guard", ""))

@@ -91,7 +91,7 @@ def me():
         me.ledger.withdraw_task("withdrawn", "<b>Wrong</b> labels.")
         create(me, "forged")
         commit_a_wrong_sum(me, "forged")
-        train(me, "median", aggregation={"rule": "median"})
+        train(me, "median", aggregation={"rule": "median"}, min_updates=1)
         me.declare("care", DATA)
         train(me, "revoked", purpose="care")
         me.ledger.revoke("care", 1)

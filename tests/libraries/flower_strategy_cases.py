@@ -20,6 +20,7 @@ from fabric_fl.flower.classic import Classic
 from fabric_fl.flower.comparison import equivalent_of
 from fabric_fl.flower.errors import FlowerAppError
 from fabric_fl.flower.hooks import allow_messages
+from fabric_fl.flower.task_setup import task_fields
 
 ADAPTIVE = {"learning_rate": "0.1", "epsilon": "0.001", "initial_preconditioner_value": "0"}
 PLAIN = {"step": "fedavg", "learning_rate": "1"}
@@ -101,6 +102,14 @@ def test_flowers_strategies_have_their_rules(strategy, server, rule, rounds):
         7,
         True,
     )
+
+
+@pytest.mark.parametrize(
+    ("strategy", "expected"),
+    [(flower.FedAvg(), 2), (flower.FedMedian(), None), (flower.FedMedian(min_train_nodes=5), 5)],
+)
+def test_flowers_two_nodes_do_not_replace_the_default_that_the_median_needs(strategy, expected):
+    assert task_fields(strategy, equivalent(strategy), {}).get("min_updates") == expected
 
 
 def test_classic_momentum_has_its_step():

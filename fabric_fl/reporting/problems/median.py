@@ -10,15 +10,6 @@ from fabric_fl.reporting.problems.wording import rounds_of
 from fl_chaincode.records import Task
 
 
-def median_notice(task: Task) -> str:
-    """Return a warning for the creator of a task that allows such a round; otherwise ""."""
-    if task.aggregation.rule != "median" or task.min_updates >= _safe_minimum(task):
-        return ""
-    return (
-        f"{task.id} uses `median`, and its `min_updates` of {task.min_updates} allows {_too_few(task)}. {_advice(task)}"
-    )
-
-
 def median_of_two(evidence: Evidence) -> Iterator[TaskProblem]:
     """Yield a problem if a task has had such rounds."""
     task = evidence.task

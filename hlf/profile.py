@@ -96,7 +96,6 @@ class ParticipantFile:
             analysis use.
         spent: The file that records the privacy budget spent. None for the default in the user's state folder.
         approval: Whether the organisation takes part in a task only after an approver has approved what is sent.
-        approval_for_programs: Whether the organisation's Python programs also need approval: `"approval": "always"`.
         free_after_days: Days after which `participant serve` frees an ended task's files. None for never.
         readers: MSP IDs of further organisations of the channel that may read the store and the web interface.
         upload_quota_gb: How much the organisation's jobs on other machines may keep in the store. With 0, none uploads.
@@ -117,7 +116,6 @@ class ParticipantFile:
     copies: bool = True
     spent: Path | None = None
     approval: bool = False
-    approval_for_programs: bool = False
     free_after_days: int | None = None
     readers: tuple[str, ...] = ()
     upload_quota_gb: int = 0
@@ -189,7 +187,6 @@ class ParticipantFile:
             alone=fields["alone"].integer(0, 2**53) if "alone" in fields else None,
             copies="copies" not in fields or fields["copies"].boolean(),
             approval=bool(approval),
-            approval_for_programs=approval == "always",
             free_after_days=fields["free_after_days"].integer(1, 36_500) if "free_after_days" in fields else None,
             readers=tuple(reader.string(r"[^\s,]+", "an MSP id") for reader in readers),
             upload_quota_gb=fields["upload_quota_gb"].integer(0, 10**6) if "upload_quota_gb" in fields else 0,

@@ -386,7 +386,7 @@ def test_approval_fails_with_a_reason_if_the_organisation_may_not_declare(desk, 
     assert Approvals(desk).decisions("purposeful") == []
 
 
-def test_requiring_approvals_does_not_exempt_programs_that_needed_them(desk):
+def test_requiring_approvals_keeps_the_word_always(desk):
     file = desk.profile / "participant.json"
     file.write_text('{"approval": "always"}')
     Approvals(desk).require_approvals(Actor("Eve"))
@@ -394,26 +394,21 @@ def test_requiring_approvals_does_not_exempt_programs_that_needed_them(desk):
 
 
 @pytest.mark.parametrize("setting", ["needed", "always"])
-def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, setting):
+def test_a_program_without_an_approval_is_stopped(desk, consortium, setting):
     fields = {"schema": 1, "msp_id": "Org1MSP", "channel": "fl", "chaincode": "fl", "private": "private"}
     fields |= {"store": "blobs", "stores": {}, "approval": setting}
     (desk.profile / "participant.json").write_text(json.dumps(fields))
     consortium.create_task(k=3)
-    ledger, stop, warnings = consortium.ledgers["Org1MSP"], threading.Event(), []
+    ledger, stop = consortium.ledgers["Org1MSP"], threading.Event()
 
     def run():
         """Return whether an update is sent."""
         stop.clear()
-        with consortium.participant("Org1MSP", on_step=lambda *_: stop.set(), on_wait=warnings.append) as me:
+        with consortium.participant("Org1MSP", on_step=lambda *_: stop.set()) as me:
             me._member.approvals = ApprovalPolicy(desk.profile, is_required=True)
             me.run(consortium.task, stop=stop)
         return bool(ledger.status(consortium.task).submitted)
 
-    if setting == "needed":
-        assert run()
-        assert "task-1 has no approval for these data" in warnings[0]
-        assert [line["did"] for line in UserStore(desk).notices()] == ["took part in task-1 without an approval"]
-        return
     with pytest.raises(ApprovalMissing, match="fabric-fl approval ask task-1"):
         run()
     assert not ledger.status(consortium.task).submitted
@@ -422,4 +417,3 @@ def test_a_program_without_an_approval_is_reported_or_stopped(desk, consortium, 
     )
     Approvals(desk).approve(consortium.task, page.digest, "Anna", ON_PAPER)
     assert run()
-    assert not [line for line in UserStore(desk).notices() if "without an approval" in line["did"]]

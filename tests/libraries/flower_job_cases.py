@@ -241,6 +241,20 @@ def creators_task(network, tmp_path_factory):
     return app, where
 
 
+def test_a_new_task_publishes_only_the_texts_that_its_creator_names(network, tmp_path):
+    app = write_app(tmp_path / "app", options=ALONE)
+    project, section = app / "pyproject.toml", "[tool.flwr.app.config]\n"
+    project.write_text(project.read_text().replace(section, f'{section}token = ""\nfolder = "/srv"\nstep = "sgd"\n'))
+    where = {"task": "texts", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
+
+    fl.flower.run(
+        app, **where, create=True, trainers=["North"], run_config={"rounds": 1, "token": "t-4711"}, publish="step"
+    )
+
+    public = network["South"].ledger.task("texts").config
+    assert [word for word in ("t-4711", "/srv", "sgd", "rounds") if word in public] == ["sgd", "rounds"]
+
+
 def test_a_joiner_must_accept_a_run_config_that_differs_and_keeps_the_values_that_it_gives(creators_task, caplog):
     app, where = creators_task
     both = '"data.noise" is 0.0, and yours is 0.1; "lr" is 0.1, and yours is 0.2'

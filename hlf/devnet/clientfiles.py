@@ -3,24 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from hlf import clientfiles
 from hlf.clientfiles import Authority, Member, Server
 from hlf.devnet.identity import Organization
 
-REGISTRAR = ("admin", "adminpw")
-"""Enrolment id and secret of each CA's registrar. They are not secret, because devnet is only for development."""
+REGISTRAR = "admin"
+"""The enrolment ID of each CA's registrar."""
 
 
 @dataclass(frozen=True)
 class Addresses:
-    """The addresses of an organisation's peer and CA, as ``host:port``."""
+    """The addresses of an organisation's peer and CA, as ``host:port``, and the secret of that CA's registrar."""
 
     organization: Organization
     peer: str
     ca: str
+    secret: str = field(repr=False)
 
 
 def write_client_files(
@@ -42,7 +43,9 @@ def _member_for_profile(member: Addresses) -> Member:
         organization.name,
         organization.msp_id,
         (_server_for_profile(f"peer0.{organization.name}", organization, member.peer),),
-        Authority(f"ca.{organization.name}", member.ca, organization.tls_ca.certificate_pem, REGISTRAR),
+        Authority(
+            f"ca.{organization.name}", member.ca, organization.tls_ca.certificate_pem, (REGISTRAR, member.secret)
+        ),
     )
 
 

@@ -56,6 +56,7 @@ DEVELOPMENT_WARNING = (
     "with no fault tolerance and no decentralisation."
 )
 
+_PUBLISHED_SECRET = "adminpw"  # noqa: S105 -- Up to 0.10.0, every registrar had it. A start replaces it.
 _UNIMPLEMENTED_MESSAGE = (
     "devnet does not offer this service: for gossip, discovery, snapshots, operations and the like, "
     "run Hyperledger Fabric"
@@ -159,7 +160,7 @@ class Devnet:
         authorities = await self._start_authorities(storage, channel.config, nodes)
         storage.save_ports(self._ports)
         addresses = [
-            Addresses(each.organization, each.address, authority)
+            Addresses(each.organization, each.address, authority, storage.registrar_secret(each.config.name))
             for each, authority in zip(nodes, authorities, strict=True)
         ]
         write_client_files(config.output, config.channel, addresses, orderer, self.orderer_address)
@@ -356,7 +357,10 @@ class Devnet:
         registry = storage.registry(name)
         self._stack.callback(registry.close)
         authority = FabricCA(f"ca.{name}", organization.ca, organization.tls_ca, registry)
-        authority.add_registrar(*REGISTRAR)
+        secret = storage.registrar_secret(name)
+        if (registrar := registry.identity(REGISTRAR)) and registry.secret_matches(REGISTRAR, _PUBLISHED_SECRET):
+            registry.put_identity(registrar, secret)
+        authority.add_registrar(REGISTRAR, secret)
         for identity in (organization.client, organization.admin, organization.node):
             authority.adopt(identity.identity)
         msp = config.msps[organization.msp_id]

@@ -5,13 +5,14 @@ Keep or delete it as a whole: the ledger is usable only with its keys.
 
 from __future__ import annotations
 
+import secrets
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
 
 from hlf.devnet.ca.registry import Registry
 from hlf.devnet.identity import Organization
-from hlf.osutil.atomic_write import READABLE
+from hlf.osutil.atomic_write import READABLE, read_or_create_secret
 from hlf.osutil.json_files import json_object, read_json, write_json
 from hlf.osutil.portability import set_mode
 
@@ -53,6 +54,11 @@ class Storage:
     def registry(self, name: str) -> Registry:
         """Open and return the database in which an organisation's CA records identities and certificates."""
         return Registry(self._organization_folder(name) / "registry.sqlite3" if self._persistent else ":memory:")
+
+    def registrar_secret(self, name: str) -> str:
+        """Return the enrolment secret of the registrar of an organisation's CA, drawing it on first use."""
+        file = self._organization_folder(name) / "registrar.secret"
+        return read_or_create_secret(file, lambda: secrets.token_hex(16).encode()).decode()
 
     def packages(self, name: str) -> Path | None:
         """Return the folder of an organisation's installed chaincode packages, or None if they are kept in memory."""

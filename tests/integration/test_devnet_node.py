@@ -7,6 +7,7 @@ import sys
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from itertools import islice
 from pathlib import Path
 
@@ -15,6 +16,8 @@ import pytest
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.testing import Network
+from hlf.ca import CAClient
+from hlf.devnet.ca.registry import Registry
 from hlf.gateway import (
     CommitStatusError,
     Contract,
@@ -283,7 +286,23 @@ def test_the_profile_has_all_msp_ids_the_identities_and_the_registrar(network):
     assert profile.msp_ids == ("Org1MSP", "Org2MSP")
     assert profile.identity.identity.attributes["fl.roles"] == "trainer,validator,coordinator,auditor,admin"
     assert profile.admin.identity.role == "admin"
-    assert profile.authority.registrar == ("admin", "adminpw")
+    assert profile.authority.registrar[0] == "admin"
+
+
+def test_each_registrar_has_a_drawn_secret_which_also_replaces_the_published_one():
+    with Network(2, command=None) as network:
+        network.kill("devnet")
+        (file,) = network.organization("org1").parent.rglob("org1/registry.sqlite3")
+        with closing(Registry(file)) as registry:
+            registry.put_identity(registry.identity("admin"), "adminpw")
+        network.start("devnet")
+
+        own, other = (ConnectionProfile.load(network.organization(name)) for name in network.names)
+        authority = CAClient(own.authority, own.msp_id)
+        assert authority.enroll(*own.authority.registrar).identity.common_name == "admin"
+        for wrong in (other.authority.registrar[1], "adminpw"):
+            with pytest.raises(FabricFLError, match=r"(?i)authentication"):
+                authority.enroll("admin", wrong)
 
 
 def test_private_data_is_refused_with_a_sentence(network):

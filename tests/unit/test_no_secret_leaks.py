@@ -39,6 +39,7 @@ from hlf.devnet.ca.fabricca import FabricCA
 from hlf.devnet.ca.registry import RegisteredIdentity, Registry
 from hlf.devnet.ca.token import verify_token
 from hlf.devnet.chaincode import ChaincodeServer
+from hlf.devnet.clientfiles import Addresses
 from hlf.devnet.identity import Organization, TLSCertificate
 from hlf.gateway import connect_from_environment
 from hlf.identity import SigningIdentity
@@ -131,6 +132,7 @@ CALLS = {
     "CAClient.revoke": [lambda _, __: nowhere().revoke(ORG.client, "user")],
     "CAClient.generate_crl": [lambda _, __: nowhere().generate_crl(ORG.client)],
     "Transport.generateAuthToken": [],  # passes its argument on
+    "Addresses": [lambda secret, _: Addresses(ORG, "localhost:1", "localhost:2", secret.decode())],
     "clientfiles.Authority": [
         lambda secret, _: clientfiles.Authority("ca", "localhost:1", b"", ("admin", secret.decode()))
     ],

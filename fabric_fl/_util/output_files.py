@@ -20,7 +20,7 @@ def _unwritable_error(path: Path, why: str) -> FabricFLError:
 
 
 @contextmanager
-def new_file(path: Path) -> Iterator[Path]:
+def new_file(path: Path, *, mode: int = 0o666) -> Iterator[Path]:
     """Write a file atomically: yield a temporary path, then sync it and rename it to `path`.
 
     An existing file is kept until the rename. Enter the context before any long work, so that an unwritable path fails
@@ -32,7 +32,7 @@ def new_file(path: Path) -> Iterator[Path]:
     target = Path(os.path.realpath(path))  # Write to a symbolic link's target, and keep the link.
     try:
         _reject_non_regular_file(target)
-        with replacing(target, mode=0o666, durable=True) as temporary:
+        with replacing(target, mode=mode, durable=True) as temporary:
             yield temporary
     except OSError as error:
         raise _unwritable_error(path, error.strerror or str(error)) from error

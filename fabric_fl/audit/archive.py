@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import io
 import json
+import os
 import tarfile
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -20,6 +21,8 @@ from typing import Any, BinaryIO
 from fabric_fl.audit.finding import Finding
 from fabric_fl.errors import FabricFLError
 from fl_chaincode import canonical
+from hlf.osutil.atomic_write import PRIVATE
+from hlf.osutil.portability import set_mode
 
 BLOCK = 512
 END = bytes(2 * BLOCK)
@@ -103,7 +106,7 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
     """Write an audit export as a tar archive with a manifest of digests; equal contents give equal bytes.
 
     Args:
-        path: File to write. An existing file is replaced.
+        path: File to write. An existing file is replaced. Only its owner can read it, because it can hold updates.
         about: Metadata to store in the manifest.
         files: Contents by member name, in archive order.
 
@@ -124,7 +127,8 @@ def write(path: Path, about: Mapping[str, Any], files: Mapping[str, bytes | Path
             code="FL-AUDIT-EXPORT-SIZE",
             remedy="Export the task without blobs, or audit it with `fabric-fl audit TASK`.",
         )
-    with path.open("wb") as target:
+    with open(path, "wb", opener=lambda name, flags: os.open(name, flags, PRIVATE)) as target:
+        set_mode(target.fileno(), PRIVATE)  # The file may have existed.
         _write_tar_member(target, MANIFEST, manifest)
         _write_tar_member(target, SUM, _checksum_line(manifest))
         for name, content in files.items():

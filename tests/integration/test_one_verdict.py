@@ -3,6 +3,7 @@
 import hashlib
 import html
 import json
+import os
 import re
 from typing import NamedTuple
 
@@ -155,3 +156,17 @@ def test_a_report_without_recomputation_is_not_green(me, tmp_path):
     run(me, "report", "sound", "--no-recompute", "--out", tmp_path / "report.html")
 
     assert not is_green((tmp_path / "report.html").read_text())
+
+
+def test_only_its_owner_can_read_an_export(me, tmp_path):
+    (tmp_path / "replaced.tar").touch()
+    (tmp_path / "replaced.tar").chmod(0o644)
+    umask = os.umask(0o022)
+    try:
+        for name in ("new.tar", "replaced.tar"):
+            me.export_audit("sound", tmp_path / name)
+        assert run(me, "audit", "export", "sound", tmp_path / "command.tar").exit_code == 0
+    finally:
+        os.umask(umask)
+
+    assert [file.stat().st_mode & 0o777 for file in tmp_path.glob("*.tar")] == [0o600] * 3

@@ -35,15 +35,13 @@ def host_name(host: str) -> str:
 def is_own_connection(client: Address | None, server: Address | None, owner: int | None = None) -> bool:
     """Return whether a connection was opened by this process's user, or by `owner`.
 
-    Only Linux reveals a connection's user, so on other systems every local process is accepted.
+    Only Linux reveals a connection's user, so on other systems the answer is False.
 
     Args:
         client: The client's address and port.
         server: The server's address and port.
         owner: UID of a second user who is accepted.
     """
-    if sys.platform != "linux":
-        return True
     if client is None or server is None:
         return False
     user = user_of(client, server)

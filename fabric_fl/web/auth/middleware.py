@@ -188,7 +188,7 @@ class SecurityMiddleware:
         if "text/html" in headers.get("accept", "") and scope["method"] in _SAFE_METHODS:
             return RedirectResponse("/login", 303)
         if self._rules.allows_local_reading:
-            message = "without a log-in, only the user who runs this page reads it, and not through a proxy"
+            message = "without a log-in, only the user who runs this page reads it, on Linux and not through a proxy"
             return _error_json_response(403, "FL-PAGE-STRANGER", message, _STRANGERS)
         return _error_json_response(401, "FL-PAGE-LOGIN", "nobody is logged in")
 

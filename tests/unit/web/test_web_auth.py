@@ -9,6 +9,7 @@ import re
 import socket
 import time
 import urllib.parse
+from types import SimpleNamespace
 
 import pytest
 from approvals import ask
@@ -316,6 +317,14 @@ def test_another_local_user_needs_a_login(tmp_path, monkeypatch):
         for path in ("/", "/tasks", "/changes", "/metrics", "/api/v1/tasks", "/api/v1/events"):
             refused = pages.get(path)
             assert (refused.status, refused.json["code"]) == (403, "FL-PAGE-STRANGER")
+        assert pages.get("/tasks", Cookie=pages.cookie(pages.log_in().token)).status == 200
+
+
+def test_a_system_that_does_not_name_a_connections_user_needs_a_login(tmp_path, monkeypatch):
+    monkeypatch.setattr(peer_module, "sys", SimpleNamespace(platform="darwin", byteorder="little"))
+    monkeypatch.setattr(peer_module, "_TABLES", {4: tmp_path / "missing"})
+    with ServedPages(None, tmp_path, ORG1) as pages:
+        assert pages.get("/tasks").status == 403
         assert pages.get("/tasks", Cookie=pages.cookie(pages.log_in().token)).status == 200
 
 

@@ -62,6 +62,7 @@ def ask(tmp_path, monkeypatch):
         try:
             connection.request(method, f"/join/{WORD}{path}", body)
             answer = connection.getresponse()
+            assert answer.status == 404 or answer.headers["Cache-Control"] == "no-store"
             return answer.status, answer.read().decode()
         finally:
             connection.close()

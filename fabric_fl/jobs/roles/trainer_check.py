@@ -13,6 +13,7 @@ from fabric_fl.learning.trainer_checks import (
     check_trainer_outputs,
 )
 from fabric_fl.notices import Notice
+from fl_chaincode.records import Task
 
 
 class TrainerCheck:
@@ -27,7 +28,8 @@ class TrainerCheck:
         self._context = context
         self._has_passed = False
         self.copies = CopyCheck(context)
-        self.selection = _example_filter(context)
+        is_filtered = filters_examples(context.task)
+        self.selection = ExampleFilter(context.training, context.trainer, context.private) if is_filtered else None
 
     def check_once(self, model: ModelBlob) -> None:
         """Raise an error if the trainer or its data do not fit the task and this model, unless they have passed."""
@@ -105,14 +107,11 @@ class TrainerCheck:
             )
 
 
-def _example_filter(context: JobContext) -> ExampleFilter | None:
-    """Return an `ExampleFilter` that chooses the records to train on in a masked task, to prevent differencing.
+def filters_examples(task: Task) -> bool:
+    """Return whether an `ExampleFilter` chooses the records to train on in a task, to prevent differencing.
 
-    Differencing means subtracting two tasks' sums of updates to expose a patient who is in only one of them. Return
-    None if no filter is needed: statistical analyses have a separate protection, DP noise hides single records, and
-    unmasked updates are readable anyway.
+    Differencing means subtracting two tasks' sums of updates to expose a patient who is in only one of them. Only
+    masked training needs the filter: statistical analyses have a separate protection, DP noise hides single records,
+    and unmasked updates are readable anyway.
     """
-    task = context.task
-    if task.masking is None or task.privacy is not None or kind_of(task.model.kind).adapter:
-        return None
-    return ExampleFilter(context.training, context.trainer, context.private)
+    return task.masking is not None and task.privacy is None and not kind_of(task.model.kind).adapter

@@ -19,6 +19,15 @@ TASK_CONFIG = "task-config"
 """Another organisation's task has a `config`, which a client would obey. It must be waived by name."""
 FORGOTTEN_TASKS = "forgotten-tasks"
 """The private folder does not know the records of an earlier task. It must be waived by name."""
+HOLDOUT_SHARE = "holdout-share"
+"""With noise, a share as holdout makes the published number of records depend on their values."""
+_BY_NAME = (
+    CLIPPED_UPDATE,
+    TASK_CONFIG,
+    FORGOTTEN_TASKS,
+    HOLDOUT_SHARE,
+)
+"""The checks that `accept=True` does not waive."""
 
 Accept = bool | str | Collection[str]
 """The name of a check, or several names. True stands for all of `CHECKS`."""
@@ -33,7 +42,7 @@ def waived(accept: Accept) -> frozenset[str]:
     if not (accept and isinstance(accept, Collection)):
         return frozenset(CHECKS if accept else ())
     names = [accept] if isinstance(accept, str) else list(accept)
-    known = (*CHECKS, CLIPPED_UPDATE, TASK_CONFIG, FORGOTTEN_TASKS)
+    known = (*CHECKS, *_BY_NAME)
     if unknown := [name for name in names if name not in known]:
         raise FabricFLError(
             f"`accept` names {unknown[0]!r}, and there is no such check",

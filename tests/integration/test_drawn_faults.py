@@ -24,6 +24,7 @@ from shared_worker import shared_worker
 from soaking import times
 
 from fabric_fl import Participant
+from fabric_fl._util.waivers import CHECKS, HOLDOUT_SHARE
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
@@ -126,7 +127,8 @@ class Trial:
         return {me.msp_id: BlobStore(self.folder / me.msp_id / "store") for me in self.network.values()}
 
     def train(self, me, name):
-        options = {"accept": True, "without_noise": self.task != "noisy", "model_only": True}
+        accepted = (*CHECKS, HOLDOUT_SHARE)
+        options = {"accept": accepted, "without_noise": self.task != "noisy", "model_only": True}
         return me.train("t", DATA[name], holdout=0.2, stop=self.stop, **options)
 
     def operate(self, site, on_step=None):

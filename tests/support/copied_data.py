@@ -27,7 +27,7 @@ def train_with_noise(folder, model, data, /, declared=(X[:60], Y[:60]), fields=N
         me.declare("care", declared, epsilon=3)
         me.create_task("t", model, purpose="care", privacy={"epsilon": 3}, rounds=1, **fields or {})
         try:
-            me.train("t", data, accept="noisy-model", **options)
+            me.train("t", data, accept=("noisy-model", "holdout-share"), **options)
         except DataError:
             assert not any(me.ledger.budgets(me.msp_id)[0].spent)
             raise

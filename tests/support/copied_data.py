@@ -65,9 +65,9 @@ class CopyChecks:
 
     @pytest.mark.parametrize("x", [X, CATEGORIES], ids=["measurements", "categories"])
     def test_a_table_that_has_grown_trains_with_a_warning(self, train, x):
-        (warning,) = train((x, Y), declared=(x[:60], Y[:60]))
+        (warning,) = train((x[:65], Y[:65]), declared=(x[:60], Y[:60]))
 
-        assert "has 70 examples, and has declared 60" in warning
+        assert "has 65 examples, and has declared 60" in warning
 
     def test_equal_rows_of_different_people_train_without_a_warning(self, train):
         assert train((CATEGORIES, Y), declared=(CATEGORIES, Y)) == []

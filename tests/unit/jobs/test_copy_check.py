@@ -31,10 +31,27 @@ def test_a_tiled_table_of_categories_is_refused(train):
         train((CATEGORIES[COPIES["tiled"]], TILED[1]))
 
 
-def test_altered_copies_get_a_warning(train):
-    (warning,) = train((TILED[0] + np.random.default_rng(0).normal(0, 0.01, (300, 4)), TILED[1]))
+def test_altered_copies_are_refused(train):
+    with pytest.raises(DataError, match=r"(?s)has 300 examples, and has declared 60.*declare them again"):
+        train((TILED[0] + np.random.default_rng(0).normal(0, 0.01, (300, 4)), TILED[1]))
 
-    assert "has 300 examples, and has declared 60" in warning
+
+def test_a_job_that_has_sent_an_update_goes_on_with_a_table_that_has_grown_by_a_sixth(tmp_path):
+    def interrupt(step, *_):
+        if step == "submitted" and not has_stopped:
+            has_stopped.append(True)
+            raise KeyboardInterrupt
+
+    has_stopped, notices = [], []
+    with network_in_memory(tmp_path, notices, names=["North"], on_step=interrupt) as network:
+        (me := network["North"]).declare("care", (X[:60], Y[:60]), epsilon=3)
+        me.create_task("t", MODEL, purpose="care", privacy={"epsilon": 3}, rounds=2, sending="sealed")
+        with pytest.raises(KeyboardInterrupt):
+            me.train("t", (X[:60], Y[:60]), accept="noisy-model")
+
+        assert me.train("t", (X, Y), accept="noisy-model").number == 2
+
+    assert any("has 70 examples, and has declared 60" in notice for notice in notices)
 
 
 def test_a_few_equal_rows_and_a_separate_holdout_get_no_warning(train):
@@ -78,7 +95,7 @@ def test_copies_train_in_a_task_without_noise(tmp_path):
         assert len(network["North"].train("t", TILED).history) == 1
 
 
-def test_a_custom_trainer_that_hides_its_examples_gets_one_warning_of_their_number(tmp_path):
+def test_a_custom_trainer_that_hides_its_examples_is_refused_for_their_number(tmp_path):
     class Custom:
         adds_noise = True
 
@@ -86,14 +103,13 @@ def test_a_custom_trainer_that_hides_its_examples_gets_one_warning_of_their_numb
             inner = NumpyTrainer(TILED)
             self.check, self.train, self.evaluate, self.close = inner.check, inner.train, inner.evaluate, inner.close
 
-    notices = []
-    with network_in_memory(tmp_path, notices, [Custom()], names=["North"]) as network:
+    with network_in_memory(tmp_path, [], [Custom()], names=["North"]) as network:
         network["North"].declare("care", (X[:60], Y[:60]), epsilon=3)
         network["North"].create_task("t", MODEL, purpose="care", privacy={"epsilon": 3}, rounds=2)
-        network["North"].run("t")
+        with pytest.raises(DataError, match="has 300 examples, and has declared 60"):
+            network["North"].run("t")
 
-    (warning,) = (notice for notice in notices if notice.code == "FL-WARN-COPIES")
-    assert "has 300 examples, and has declared 60" in warning
+        assert not network["North"].ledger.status("t").submitted
 
 
 @pytest.mark.text

@@ -21,11 +21,14 @@ FORGOTTEN_TASKS = "forgotten-tasks"
 """The private folder does not know the records of an earlier task. It must be waived by name."""
 HOLDOUT_SHARE = "holdout-share"
 """With noise, a share as holdout makes the published number of records depend on their values."""
+READABLE_KEYS = "readable-keys"
+"""Every user of the machine can read the organisation's keys."""
 _BY_NAME = (
     CLIPPED_UPDATE,
     TASK_CONFIG,
     FORGOTTEN_TASKS,
     HOLDOUT_SHARE,
+    READABLE_KEYS,
 )
 """The checks that `accept=True` does not waive."""
 

@@ -11,12 +11,14 @@ from pathlib import Path
 import numpy as np
 import pytest
 from network_in_memory import NAMES, network_in_memory
+from organisations import patients
 
 import fabric_fl as fl
 from fabric_fl.jobs.lock import is_job_running
 from fabric_fl.jobs.own_problems.exposed_keys import exposed_keys
 from fabric_fl.jobs.roles.outcome import Outcome
 from fabric_fl.jobs.roles.validator import ValidatorRole
+from fabric_fl.learning import describe_mlp
 from fabric_fl.network.directory import Home
 from hlf.profile import ParticipantFile
 
@@ -115,6 +117,20 @@ def test_keys_are_exposed_only_if_every_user_can_reach_and_read_them(key, of_fol
         settings = ParticipantFile("Org1MSP", "fl", "fl", folder / "private", "", {}, file=folder / "participant.json")
 
         assert bool(exposed_keys(settings)) == is_exposed
+
+
+def test_a_job_whose_keys_every_user_can_read_sends_nothing_unless_it_accepts_that_by_name():
+    with tempfile.TemporaryDirectory(dir="/tmp") as name, fl.local_network(["North"], directory=name) as network:
+        (me := network["North"]).create_task("risk", describe_mlp([4, 1]), rounds=1)
+        (key,) = (me.profile / "msp/keystore").iterdir()
+        for place in (key, *(each for each in key.parents if each.is_relative_to(name))):
+            place.chmod(0o755)
+
+        with pytest.raises(fl.FabricFLError, match=r"(?s)FL-PRIVACY-KEYS.*chmod o-rwx.*readable-keys"):
+            me.train("risk", patients(0), accept=True)
+
+        assert not me.ledger.status("risk").submitted
+        assert me.train("risk", patients(0), accept="readable-keys").number == 1
 
 
 def test_a_long_tmpdir_still_gives_a_path_that_a_socket_can_have(tmp_path, monkeypatch):

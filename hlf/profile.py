@@ -88,8 +88,8 @@ class ParticipantFile:
             `horizon_rounds` models may be deleted. With "all", the default, they are kept for ever.
         store_options: Driver options for remote stores, such as credentials, by the MSP id of the store's owner.
         file: Path of the file that was read.
-        least: The organisation joins no analysis whose schema sets a lower minimum than this for the number of
-            records that a disclosed count may describe. None for no limit.
+        least: The organisation joins no task whose schema sets a lower minimum than this for the number of
+            records that a disclosed count may describe. None for the default of ten.
         alone: Maximum number of the organisation's patients whose combination of an analysis's variables is unique,
             and so could identify them. None for no limit.
         copies: Whether the private folder keeps copies of the data tables that running analyses and the newest

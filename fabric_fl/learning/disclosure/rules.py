@@ -18,7 +18,7 @@ class OwnRules:
 
     Attributes:
         least: The lowest minimum group size (fewest people that a statistic may describe) that the organisation accepts
-            in a task; None to only warn of a low one.
+            in a task; None for the default of ten.
         alone: Maximum number of its patients with a unique combination of values; None for no limit.
         copies: Whether to keep copies of the tables that running analyses and the most recent one have used.
     """
@@ -27,27 +27,24 @@ class OwnRules:
     alone: int | None = None
     copies: bool = True
 
-    def require_least(self, schema: Schema, task: str) -> str:
+    def require_least(self, schema: Schema, task: str) -> None:
         """Check a task's minimum group size, the fewest people that a statistic may describe, against the local rule.
-
-        Return a warning if the organisation has set no minimum and the task's (`schema.least`) is below the default;
-        otherwise "".
 
         Raises:
             DataError: The task's minimum is lower than the organisation allows (FL-DATA-LEAST).
         """
-        return self.require_min_count(schema.least, task, " in its schema")
+        self.require_min_count(schema.least, task, " in its schema")
 
-    def require_min_count(self, least: int, task: str, where: str = "") -> str:
+    def require_min_count(self, least: int, task: str, where: str = "") -> None:
         """Check a task's minimum group size `least`, as `require_least` does. `where` says where the task has it."""
         if least >= (self.least or DEFAULT_MIN_COUNT):
-            return ""
-        if self.least is None:
-            return f"{task} has `least: {least}`{where}: its totals can describe fewer people than usual."
+            return
+        own = f"your participant.json asks for {self.least}" if self.least else f"the default is {DEFAULT_MIN_COUNT}"
         raise DataError(
-            f"{task} has `least: {least}`{where}, and your participant.json asks for {self.least}",
+            f"{task} has `least: {least}`{where}, and {own}",
             code="FL-DATA-LEAST",
-            remedy='Ask the creator for a larger `least`, or change "least" in participant.json. Nothing was sent.',
+            remedy=f'Ask the creator for a larger `least`, or accept it with `"least": {least}` in participant.json. '
+            "Nothing was sent.",
         )
 
     def require_max_unique(self, alone: int, task: str) -> None:

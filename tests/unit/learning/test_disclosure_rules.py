@@ -82,12 +82,13 @@ def test_a_job_joins_only_if_the_tasks_minimum_count_is_at_least_its_organisatio
     hospitals.join("stay")
 
 
-def test_small_minimum_count_is_a_warning_or_an_error_by_the_own_rule(tmp_path):
+def test_small_minimum_count_is_an_error_unless_the_own_rule_is_as_small(tmp_path):
     small = Organisation(tmp_path, SCHEMA + "least: 5\n").terms.schema
-    assert "`least: 5`" in OwnRules().require_least(small, "risk")
+    with pytest.raises(DataError, match="the default is 10"):
+        OwnRules().require_least(small, "risk")
     with pytest.raises(DataError, match="asks for 10"):
         OwnRules(least=10).require_least(small, "risk")
-    assert OwnRules(least=5).require_least(small, "risk") == ""
+    OwnRules(least=5).require_least(small, "risk")
 
 
 def test_rare_values_among_new_patients_cause_a_warning(tmp_path, caplog):

@@ -23,12 +23,15 @@ HOLDOUT_SHARE = "holdout-share"
 """With noise, a share as holdout makes the published number of records depend on their values."""
 READABLE_KEYS = "readable-keys"
 """Every user of the machine can read the organisation's keys."""
+ADAPTED_LAYER = "adapted-layer"
+"""A task's first model has a Keras `Normalization` that was adapted to records."""
 _BY_NAME = (
     CLIPPED_UPDATE,
     TASK_CONFIG,
     FORGOTTEN_TASKS,
     HOLDOUT_SHARE,
     READABLE_KEYS,
+    ADAPTED_LAYER,
 )
 """The checks that `accept=True` does not waive."""
 

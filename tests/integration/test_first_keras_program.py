@@ -61,7 +61,7 @@ def test_a_model_that_no_trainer_could_rebuild_trains_once_it_is_compiled(keras,
         with pytest.raises(fl.FabricFLError, match=r"(?s)cannot build.*compile it"):
             network["North"].create_task("first", model, loss="mse")
         model.compile("sgd", "mse")
-        network["North"].create_task("first", lambda: model, rounds=1)
+        network["North"].create_task("first", lambda: model, rounds=1, accept="adapted-layer")
 
         assert network.train("first", {"North": (X, X[:, 0])}, model=model).number == 1
         with pytest.raises(fl.FabricFLError, match="acuracy"):

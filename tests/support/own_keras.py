@@ -158,6 +158,28 @@ class OwnKerasChecks:
 
         assert trainer.evaluate(task.training, task.initial) == {"loss": 1}
 
+    @pytest.mark.parametrize("is_own_code", [False, True])
+    def test_a_first_model_with_an_adapted_normalisation_is_refused(self, keras, tmp_path, is_own_code):
+        def create(task, scaling, **options):
+            model = keras.Sequential([keras.Input((4,)), scaling, keras.layers.Dense(1)])
+            if task == "pretrained":
+                constants = [np.float32([0.485, 0.456, 0.406, 0]), np.float32([0.229, 0.224, 0.225, 1]), np.int64(0)]
+                scaling.set_weights(constants)
+                scaling.finalize_state()
+            options |= {"model": fl.weights_of(model)} if is_own_code else {"model": model, "loss": "mse"}
+            return network["North"].create_task(task, **options)
+
+        adapted = keras.layers.Normalization()
+        adapted.adapt(X)
+        with network_in_memory(tmp_path, [], names=["North"]) as network:
+            with pytest.raises(fl.FabricFLError, match=r"(?s)FL-PRIVACY-FIRST-MODEL.*column_statistics.*adapted-layer"):
+                create("adapted", adapted, accept=True)
+            assert network["North"].ledger.find_task("adapted") is None
+
+            create("adapted", adapted, accept="adapted-layer")
+            create("pretrained", keras.layers.Normalization())
+            create("agreed", keras.layers.Normalization(mean=X.mean(0), variance=X.var(0)))
+
     def test_an_adapted_normalisation_computes_with_the_tasks_values(self, keras, tmp_path):
         def adapted(x):
             scaling = keras.layers.Normalization()

@@ -79,6 +79,9 @@ class ModelGroup(Weights):
         has_changed = member.watch(member.parts[place])
         return lambda _part: has_changed(member.parts[place])
 
+    def adapted(self) -> list[str]:
+        return [f"{key}.{name}" for key, member in self._members.items() for name in member.adapted()]
+
     def class_weights(self) -> list[str]:
         return [f"{key}.{name}" for key, member in self._members.items() for name in member.class_weights()]
 

@@ -21,6 +21,7 @@ from fabric_fl.learning.fingerprint import OUTPUT_TOLERANCE
 from fabric_fl.learning.keras.convert import as_keras_2, is_of_keras_3
 from fabric_fl.learning.keras.fingerprint import distance_between, reference_outputs, with_fingerprint
 from fabric_fl.learning.keras.model import build_keras_3_model
+from fabric_fl.learning.keras.normalisation import adapted_layers
 from fabric_fl.learning.metrics import warn_of_logits
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.models.layer_allowlist import check_architecture
@@ -113,7 +114,8 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         # The fingerprint is the outputs for fixed inputs, with which each organisation checks its rebuilt model.
         architecture = with_fingerprint(architecture, built)
         warn_of_logits(loss, reference_outputs(architecture))
-    return ModelDescription(KIND, architecture, loss, initial)
+    adapted = tuple(layer.name for layer in adapted_layers(model._flatten_layers()))
+    return ModelDescription(KIND, architecture, loss, initial, adapted=adapted)
 
 
 def _require_no_repeated_layer(model: Any) -> None:

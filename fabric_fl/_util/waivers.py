@@ -25,6 +25,8 @@ READABLE_KEYS = "readable-keys"
 """Every user of the machine can read the organisation's keys."""
 ADAPTED_LAYER = "adapted-layer"
 """A task's first model has a Keras `Normalization` that was adapted to records."""
+SINGLE_RECORD = "single-record"
+"""Beside an earlier analysis, a new one would reveal one person's values."""
 _BY_NAME = (
     CLIPPED_UPDATE,
     TASK_CONFIG,
@@ -32,6 +34,7 @@ _BY_NAME = (
     HOLDOUT_SHARE,
     READABLE_KEYS,
     ADAPTED_LAYER,
+    SINGLE_RECORD,
 )
 """The checks that `accept=True` does not waive."""
 

@@ -14,6 +14,7 @@ from functools import cache
 from typing import Self
 from zoneinfo import available_timezones
 
+from fabric_fl._util.waivers import SINGLE_RECORD
 from fabric_fl.data.words import PLACEHOLDERS
 
 HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
@@ -29,10 +30,12 @@ ZONE = "zone"
 SAME_PATIENTS = "same-patients"
 """Key prefix of the question whether a table holds a population's patients: `same-patients:heart-failure`."""
 SEVERAL_ROWS, RECORDED, POSSIBLE = "several-rows", "recorded", "possible"
+ACCEPT = "accept"
 ALL_SHEETS = "*"
 """Stands for all sheets that have the same columns. Spreadsheets allow this character in no sheet's name."""
 
 _OF_TABLE = {
+    SINGLE_RECORD: {ACCEPT: "you accept that this result and an earlier one can reveal one person's values"},
     HIDDEN_ROWS: {"exclude": "hidden rows are excluded", "include": "hidden rows are included"},
     STRUCK_ROWS: {"exclude": "struck-out rows are excluded", "include": "struck-out rows are included"},
     UNEVEN_ROWS: {"correct": "rows with another number of cells are read from the left, as they are"},

@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
+from fabric_fl._util.waivers import SINGLE_RECORD
 from fabric_fl.data.clarifications import ORDER, ROWS, SAME_PATIENTS, UNIT, meanings_of
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.words import folded, without_zeros
@@ -112,13 +113,13 @@ class ReadingOptions:
     def answers_about_cells(self) -> dict[str, str]:
         """Return the user's answers about what cell values mean, which can be reused for the user's other tables.
 
-        Answers that hold only for this file are omitted: those about its rows, about swapped days and months, and about
-        whether its patients belong to a population that was analysed before.
+        Answers that hold only for this file are omitted: those about its rows, about swapped days and months, about
+        whether its patients belong to a population that was analysed before, and about an accepted leak.
         """
         return {
             key: answer
             for key, answer in self.answers.items()
-            if not key.endswith((ROWS, f":{ORDER}")) and _column_of_key(key) != SAME_PATIENTS
+            if not key.endswith((ROWS, f":{ORDER}", SINGLE_RECORD)) and _column_of_key(key) != SAME_PATIENTS
         }
 
     @property

@@ -38,6 +38,10 @@ class TrainerCheck:
             self._context.trainer.check(self._context.training, model)
             if self.selection is not None and self.selection.choose():
                 self._context.trainer.check(self._context.training, model)  # the selected records may be too few
+            if self._context.task.data is not None:
+                from fabric_fl.jobs.tabular.single_record import require_no_single_record
+
+                require_no_single_record(self._context)
             self.copies.require_single_records()
             self._check_trainer_metrics(model)
             self._has_passed = True

@@ -53,6 +53,10 @@ class RecordHasher:
         name = heading(column.name)
         return np.array([self.of(name, column.kind, word) for word in words], np.uint64)[places]
 
+    def missing(self, column: Column) -> int:
+        """Return the hash that the method `column` gives a missing value."""
+        return self.of(heading(column.name), column.kind, "")
+
     def numbers(self, name: str, values: npt.NDArray[np.float64]) -> Hashes:
         """Return the hashes that `column` gives these numbers under the heading `name`. NaN is a missing value."""
         kinds, places = np.unique(values + 0.0, return_inverse=True)  # The sum turns -0 into 0.

@@ -161,7 +161,7 @@ class Companies:
 
     def _metrics(self, company: int, part: str) -> dict[str, float]:
         node = next(each for each in self._topology.nodes if each.name == f"{part}0-org{company}")
-        return channel_metrics(node.operations, "fl")
+        return channel_metrics(Layout.of(self.home).node(node.name), node.operations, "fl")
 
 
 def _consortium_file() -> str:

@@ -7,20 +7,22 @@ import os
 import re
 import subprocess
 import sys
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 from fabric_programs import needs_fabric
 from fabric_protos.peer.lifecycle import lifecycle_pb2
+from served_store import ask_store
 from waiting import wait_for
 
 from fabric_fl import network
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.network import orphans
+from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.ledger import heights
+from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.plan import load
 from hlf.gateway import connect
 
@@ -84,18 +86,17 @@ def registered(folder: Path, organisation: str) -> str:
         return session.ledger.participant("Org1MSP").name
 
 
-def test_every_peer_and_orderer_serves_health_and_metrics(folder: Path) -> None:
-    ports = json.loads((folder / ".network" / "fabric" / "ports.json").read_text())
-    told = {}
-    for name in ("peer0-org1", "peer0-org2", "orderer1"):
-        base = f"http://127.0.0.1:{ports[f'{name} operations']}"
-        with urllib.request.urlopen(f"{base}/healthz", timeout=60) as answer:
-            assert json.load(answer)["status"] == "OK"
-        with urllib.request.urlopen(f"{base}/metrics", timeout=60) as answer:
-            told[name] = answer.read().decode()
+@pytest.mark.parametrize(
+    ("name", "metric"), [("peer0-org2", "ledger_blockchain_height"), ("orderer1", "consensus_etcdraft_active_nodes")]
+)
+def test_a_nodes_metrics_and_log_level_need_a_certificate(folder: Path, name: str, metric: str) -> None:
+    nodes = folder / ".network" / "fabric"
+    port = json.loads((nodes / "ports.json").read_text())[f"{name} operations"]
 
-    for metric, name in (("ledger_blockchain_height", "peer0-org2"), ("consensus_etcdraft_active_nodes", "orderer1")):
-        assert f'\n{metric}{{channel="fl"}} ' in told[name]
+    assert ask_store(port, None, "GET", "/healthz")[0] == 200
+    assert ask_store(port, None, "GET", "/metrics")[0] == 401
+    assert ask_store(port, None, "PUT", "/logspec", '{"spec": "fatal"}')[0] == 401
+    assert channel_metrics(nodes / name, Address("127.0.0.1", port), "fl")[metric] >= 1
 
 
 def test_a_backup_restores_one_peer_or_the_whole_network(folder: Path) -> None:

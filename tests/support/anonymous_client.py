@@ -29,8 +29,8 @@ _NOBODY = 65534
 _REFUSALS = (401, 403, 404, 405)
 _QUERY = "participants:List"
 _MUTUAL_TLS = ("store", "contract", "peer's chaincode port", "orderer's administration")
-_HTTPS = ("CA", "devices")
-_HTTP = ("monitoring", "web interface", "page for joining", "node's operations", "CA's operations")
+_HTTPS = ("CA", "devices", "node's operations")
+_HTTP = ("monitoring", "web interface", "page for joining", "CA's operations")
 
 
 def assert_gets_what_the_table_says(machine: WatchedMachine, rows: set[str]) -> None:

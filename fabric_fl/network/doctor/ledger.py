@@ -196,7 +196,8 @@ def orderers(home: Home, plan: Plan) -> dict[str, dict[str, float]]:
     """Return the metrics of each of Fabric's orderers on this machine."""
     topology = load_topology(plan.consortium, Layout.of(home))
     own = topology.part(plan.here) if plan.here else topology
-    return {orderer.name: channel_metrics(orderer.operations, plan.consortium.channel) for orderer in own.orderers}
+    folder_of, channel = Layout.of(home).node, plan.consortium.channel
+    return {each.name: channel_metrics(folder_of(each.name), each.operations, channel) for each in own.orderers}
 
 
 def clocks(home: Home, plan: Plan) -> dict[str, datetime.datetime]:

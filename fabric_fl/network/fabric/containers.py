@@ -80,7 +80,7 @@ def _peer_or_orderer_container(program: Program, node: Peer | Orderer, versions:
         command=_container_command(program),
         reads=tuple(map(str, reads)),
         writes=tuple(map(str, writes)),
-        alive=_health_check_command(program),
+        alive=_health_check_command(program, 400),  # Bash has no TLS, so the node's rejection shows that it answers.
     )
 
 
@@ -153,9 +153,9 @@ def _container_command(program: Program) -> tuple[str, ...]:
     return (Path(program.command[0]).name, *program.command[1:])
 
 
-def _health_check_command(program: Program) -> tuple[str, ...]:
-    """Return a bash command that probes a Fabric node's /healthz; the official images have neither curl nor wget."""
+def _health_check_command(program: Program, status: int = 200) -> tuple[str, ...]:
+    """Return a bash command that expects a status from a node's /healthz; the official images lack curl and wget."""
     at: Address = program.listens[f"{program.name} operations"]
     ask = f"exec 3<>/dev/tcp/{at.host}/{at.port} && printf 'GET /healthz HTTP/1.0\\r\\n\\r\\n' >&3"
     # Docker kills a check that takes too long. Without `exec`, its grep would remain, because nodes reap no children.
-    return ("bash", "-c", f"{ask} && exec grep -q ' 200 ' <&3")
+    return ("bash", "-c", f"{ask} && exec grep -q ' {status} ' <&3")

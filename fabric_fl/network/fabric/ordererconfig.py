@@ -42,7 +42,11 @@ def settings(orderer: Orderer, directory: str) -> dict[str, Any]:
             "MaxSendMsgSize": _MESSAGE_BYTES,
         },
         "FileLedger": {"Location": f"{directory}/data"},
-        "Operations": {"ListenAddress": str(orderer.operations), "TLS": {"Enabled": False}},
+        "Operations": {
+            "ListenAddress": str(orderer.operations),
+            # With TLS, /logspec and /metrics need a client certificate.
+            "TLS": {"Enabled": True, "PrivateKey": key, "Certificate": certificate, "ClientRootCAs": roots},
+        },
         "Metrics": {"Provider": "prometheus"},
         "Admin": {
             "ListenAddress": str(orderer.admin),

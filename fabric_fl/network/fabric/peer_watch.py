@@ -15,6 +15,7 @@ from typing import NoReturn
 
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
+from fabric_fl.network.fabric.layout import Layout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.stall import Stall
 from hlf.errors import FabricError
@@ -44,6 +45,7 @@ class PeerWatch:
     ) -> None:
         self._folder = home.organisation(organisation)
         self._name = name
+        self._node = Layout.of(home).node(name)
         self._operations = operations
         self._restart = restart
         self._stall = Stall()
@@ -61,7 +63,7 @@ class PeerWatch:
 
     def _compare(self, profile: ConnectionProfile) -> None:
         # Unlike a query, reading the metrics adds no line to the peer's log.
-        metrics = channel_metrics(self._operations, profile.participant.channel)
+        metrics = channel_metrics(self._node, self._operations, profile.participant.channel)
         height = int(metrics.get("ledger_blockchain_height", 0))
         if not height:
             self._stall.interrupt()

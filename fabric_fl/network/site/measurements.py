@@ -157,7 +157,7 @@ def _node_samples(home: Home) -> Iterator[Sample]:
         return
     own, channel = local_topology(plan, load_topology(plan.consortium, Layout.of(home))), plan.consortium.channel
     for node in (*own.peers, *own.orderers):
-        for name, value in channel_metrics(node.operations, channel).items():
+        for name, value in channel_metrics(Layout.of(home).node(node.name), node.operations, channel).items():
             if name in _NODES:
                 yield Sample(name, value, {"channel": channel, "node": node.name})
 

@@ -4,10 +4,11 @@ import datetime
 import http.server
 import json
 import socket
+import ssl
 import stat
 import threading
 import time
-from contextlib import closing, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
 
 import pytest
@@ -27,6 +28,7 @@ from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.plan import Plan, resolve_ports, save
 from hlf.authority import CertificateAuthority
 from hlf.clientfiles import write_participant_file
+from hlf.devnet.identity import Organization
 from hlf.profile import ParticipantFile
 
 NOW = datetime.datetime.now(datetime.UTC)
@@ -183,9 +185,9 @@ def test_only_a_gateway_that_knows_too_few_peers_gets_the_hint_about_restarts():
     assert ledger.with_restart_hint("Ask.", "connection refused") == "Ask."
 
 
-@pytest.fixture
-def server():
-    """A web server whose clock is ten minutes ahead, and which has only the metrics of an orderer."""
+@contextmanager
+def serving(tls=None):
+    """Run a web server whose clock is ten minutes ahead, and which has only the metrics of an orderer."""
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def date_time_string(self, timestamp=None):
@@ -197,9 +199,17 @@ def server():
             self.wfile.write(b'# HELP height\nheight{channel="fl"} 1.234567e+06\nheight{channel="other"} 7\n')
 
     with http.server.HTTPServer(("127.0.0.1", 0), Handler) as running:
+        if tls is not None:
+            running.socket = tls.wrap_socket(running.socket, server_side=True)
         threading.Thread(target=running.serve_forever, args=(0.01,), daemon=True).start()
         yield Address("127.0.0.1", running.server_port)
         running.shutdown()
+
+
+@pytest.fixture
+def server():
+    with serving() as address:
+        yield address
 
 
 def test_a_company_compares_its_clock_with_the_other_companies_blob_servers(tmp_path, server):
@@ -212,8 +222,17 @@ def test_a_company_compares_its_clock_with_the_other_companies_blob_servers(tmp_
     assert problem.startswith("the clock of org2's blob server is ")
 
 
-def test_the_metrics_of_one_channel_are_read(server):
-    assert channel_metrics(server, "fl") == {"height": 1_234_567}
+def test_the_metrics_of_one_channel_are_read_with_the_nodes_certificate(tmp_path):
+    node = Organization.create("org1", "Org1MSP")
+    node.save(tmp_path)
+    (tmp_path / "tls/ca.crt").write_bytes(node.tls_ca.certificate_pem)
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.verify_mode = ssl.CERT_REQUIRED
+    tls.load_verify_locations(tmp_path / "tls/ca.crt")
+    tls.load_cert_chain(tmp_path / "tls/server.crt", tmp_path / "tls/server.key")
+
+    with serving(tls) as address:
+        assert channel_metrics(tmp_path, address, "fl") == {"height": 1_234_567}
 
 
 def test_an_orderer_without_a_leader_and_missing_orderers_are_found():

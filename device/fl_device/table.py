@@ -23,7 +23,15 @@ import numpy.typing as npt
 from fl_device.errors import DeviceError
 from fl_device.garbling import NO_LEVEL, ListedWords, garbled_fault
 from fl_device.rows import RecordShape, ShiftedRows, classify_row
-from fl_device.textfile import BLANKS, CODE_PAGES, blanks_to_separator, encoding_of, encoding_warning, repair_torn_lines
+from fl_device.textfile import (
+    BLANKS,
+    CODE_PAGES,
+    blanks_to_separator,
+    declared_encoding,
+    encoding_of,
+    encoding_warning,
+    repair_torn_lines,
+)
 from fl_device.totals import Totals
 from fl_device.words import folded, heading, minus_first, without_zeros
 
@@ -230,6 +238,7 @@ def _line_has_separator(text: str, number: int) -> bool:
 def _read_text_file(path: Path, encoding: str | None) -> tuple[str, str | None]:
     """Return a file's text, and its code page if that is a guess."""
     try:
+        encoding = encoding or declared_encoding(path)
         if encoding is None and sys.version_info < (3, 10):  # chardet needs that version.
             return _read_utf_8(path), None
         chosen = encoding or encoding_of(path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from functools import partial
 from pathlib import Path
@@ -32,6 +33,11 @@ BLANKS = "\x1f"
 """The separator that replaces the blanks between two cells, in a file that has no other separator."""
 
 _CERTAIN = ("ascii", "utf-8", "utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32")
+_BYTE_ORDER_MARKS = {
+    "utf-8-sig": (codecs.BOM_UTF8,),
+    "utf-32": (codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE),  # The first begins with a mark of UTF-16.
+    "utf-16": (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE),
+}
 _BLOCK = 4096
 _SAMPLE = 1 << 18  # chardet weighs no more.
 _ZERO_RUN = re.compile(rb"\0{4,}")
@@ -45,6 +51,17 @@ _TORN = re.compile(r"[^\r\n\0]*\0{4,}(?=[^\0\r\n,;\t|\" ]|\Z)")
 """A line torn by a power cut: its beginning, and the zero bytes up to where writing resumed."""
 
 
+def declared_encoding(path: Path) -> str | None:
+    """Return Python's name of the encoding that a file's byte order mark declares; None if it has no mark.
+
+    Raises:
+        OSError: The file cannot be read.
+    """
+    with path.open("rb") as file:
+        start = file.read(len(codecs.BOM_UTF32))
+    return next((encoding for encoding, marks in _BYTE_ORDER_MARKS.items() if start.startswith(marks)), None)
+
+
 def encoding_of(path: Path) -> str | None:
     """Return Python's name of a text file's encoding; None if the file is not text. This needs Python 3.10.
 
@@ -53,6 +70,8 @@ def encoding_of(path: Path) -> str | None:
     """
     import chardet
 
+    if (declared := declared_encoding(path)) is not None:  # chardet ignores a mark if one byte does not fit it.
+        return declared
     sample = _as_prose(_without_zero_runs(_sample(path)))
     found = chardet.detect(sample, max_bytes=_SAMPLE, include_encodings=(*_CERTAIN, *CODE_PAGES), compat_names=False)
     return found["encoding"]

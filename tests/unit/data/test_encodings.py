@@ -191,7 +191,17 @@ def test_a_device_with_python_3_9_reads_utf_8_or_a_named_encoding(written, monke
     monkeypatch.setitem(sys.modules, "chardet", None)
     columns, text = columns_of(DataSpec(schema_of(WARDS)).to_text()), text_of(WARDS)
 
-    assert len(device.Table(written(text.encode("utf-8-sig") + b"K\xc3"), columns)) == 3
+    for encoding in ("utf-8", "utf-8-sig"):
+        assert len(device.Table(written(text.encode(encoding) + b"K\xc3"), columns)) == 3
     assert len(device.Table(written(text.encode("cp1252")), columns, encoding="cp1252")) == 3
     with pytest.raises(DeviceError, match=r"not in UTF-8, and Python 3\.9 cannot find its encoding"):
         device.Table(written(text.encode("cp1252")), columns)
+
+
+@pytest.mark.parametrize("version", [(3, 9, 2), sys.version_info])
+@pytest.mark.parametrize(("encoding", "stray"), [("utf-8", b"\xf6"), ("utf-16-le", b"\x00\xdc")])
+def test_a_byte_order_mark_holds_despite_a_stray_byte(wards, monkeypatch, version, encoding, stray):
+    monkeypatch.setattr(device, "sys", SimpleNamespace(version_info=version))
+    content = "\ufeffward,sick,note\nSüd,1,K".encode(encoding) + stray + "ln\nKöln,0,\n".encode(encoding)
+
+    assert wards(content, schema_of(WARDS)) == ["Süd", "Köln"]

@@ -16,6 +16,7 @@ from fabric_fl.data.mapping.infer_schema import (
     CATEGORY,
     DATE,
     DATES,
+    LIKE_IDS,
     NUMBER,
     PERSONAL,
     YES_NO,
@@ -131,7 +132,7 @@ class Columns:
         form = self.form
         for header, why in self.draft.left_out.items():
             if why != DATES:
-                yield LeftOut(header, why, "identifies" if why == PERSONAL else "text")
+                yield LeftOut(header, why, "identifies" if why in (PERSONAL, LIKE_IDS) else "text")
                 continue
             counted = {"the follow-up time": (form.since, form.until), "the age": (form.born, form.aged)}
             gives = " and ".join(what for what, ends in counted.items() if header in ends)

@@ -101,6 +101,7 @@ _CAMEL_CASE = re.compile(r"(?<=[a-z])(?=[A-Z])")
 DATES = "dates; the time between two of them can be a column: see since and until"
 """Why a column of dates is left out."""
 PERSONAL = "it may identify a person"
+LIKE_IDS = "its header and values look like IDs; add it to the schema if it is a measurement"
 COUNTS = "it counts the records that each row stands for"
 YES_NO, NUMBER, CATEGORY, DATE = KINDS = ("yes-no", "number", "category", "date")
 """The kinds that a user can choose for a column."""
@@ -449,8 +450,11 @@ class _ColumnProfile:
             return self._draft_category(fields, is_target)
         if known is None and self._is_numbering(numbers):
             return "it numbers the records"
-        if not is_target and self._are_identifiers(numbers):
-            return PERSONAL
+        if not is_target and all(number == int(number) for number in numbers):
+            if min(numbers) >= _MIN_IDENTIFIER:
+                return PERSONAL
+            if self._look_like_ids(numbers):
+                return LIKE_IDS
         if known is None and self._unit is None and self._has_leading_zeros():
             codes = self._draft_category(fields, is_target, most=_MAX_LEVELS)
             if not isinstance(codes, str):
@@ -474,13 +478,12 @@ class _ColumnProfile:
         )
         return PERSONAL if isinstance(drafted, str) else drafted
 
-    def _are_identifiers(self, numbers: Numbers) -> bool:
-        """Return whether the numbers are whole, and are either very long, or mostly differ under a header for IDs."""
-        words = heading(_CAMEL_CASE.sub(" ", self.header).replace("#", " number "))
+    def _look_like_ids(self, numbers: Numbers) -> bool:
+        """Return whether whole numbers mostly differ under a header for IDs, and are not all small counts."""
+        words = heading(_CAMEL_CASE.sub(" ", self.header))
         is_named_as_id = self._unit is None and _ID_ENDING.search(words) is not None
         mostly_differ = len(self._seen) > max(_FEW_VALUES, self._seen.total() / 2)
-        seem_ids = is_named_as_id and mostly_differ and max(numbers) > _MAX_SMALL_COUNT
-        return (seem_ids or min(numbers) >= _MIN_IDENTIFIER) and all(number == int(number) for number in numbers)
+        return is_named_as_id and mostly_differ and max(numbers) > _MAX_SMALL_COUNT
 
     def _is_numbering(self, numbers: Numbers) -> bool:
         """Return whether each record has another value, and the numbers follow each other in steps of one."""

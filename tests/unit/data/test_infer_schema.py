@@ -362,18 +362,24 @@ def draft_with(header, values):
     "header",
     [
         *("policy_number", "Claim No.", "encounter_nbr", "Vertragsnummer", "Vertragsnr", "accountKey", "LoanID"),
-        *("ORDERNUMBER", "Invoice #", "barcode", "保单号", "__index_level_0__"),
+        *("ORDERNUMBER", "barcode", "保单号"),
     ],
 )
 def test_different_whole_numbers_under_a_header_for_ids_are_no_feature(header):
-    assert draft_with(header, SIX_DIGITS).left_out == {header: "it may identify a person"}
+    reason = "its header and values look like IDs; add it to the schema if it is a measurement"
+
+    assert draft_with(header, SIX_DIGITS).left_out == {header: reason}
+
+
+def test_the_index_of_pandas_is_no_feature():
+    assert [*draft_with("__index_level_0__", SIX_DIGITS).left_out] == ["__index_level_0__"]
 
 
 @pytest.mark.parametrize(
     ("header", "values"),
     [
         *((header, SIX_DIGITS) for header in ("number_of_reads", "sum_insured", "amount_paid", "income_INR")),
-        ("exhaled NO (ppb)", SIX_DIGITS),
+        *((header, SIX_DIGITS) for header in ("exhaled NO (ppb)", "NEUT#", "Lymph #")),
         ("octane_number", [85 + number % 18 for number in range(ROWS)]),
         ("visit_number", [1 + number % 40 for number in range(ROWS)]),
         ("reynolds_number", [number + 0.5 for number in SIX_DIGITS]),

@@ -1,4 +1,4 @@
-"""Recognise a category's words after a wrong encoding has garbled them, so that they never count as "other"."""
+"""Recognise words that a wrong encoding has garbled, so that they never count as "other", or as yes or no."""
 
 from __future__ import annotations
 
@@ -10,25 +10,38 @@ from contextlib import suppress
 from fl_device.textfile import CODE_PAGES
 from fl_device.words import folded
 
-_ADVICE = "if its letters are wrong, save the file as CSV UTF-8; or name its encoding with --encoding"
-NO_LEVEL = f"no cell has a listed level, and the file's encoding is a guess: {_ADVICE}"
+ENCODING_ADVICE = "save the file as CSV UTF-8; or name its encoding with --encoding"
+NO_LEVEL = f"no cell has a listed word, and the file's encoding is a guess: {ENCODING_ADVICE}"
 """The fault of a column whose garbled words cannot be recognised singly."""
+UNDECODED = "\ufffd"
+"""The character that replaces bytes which are invalid in the encoding in which they are read."""
 
 _BEYOND_ASCII = re.compile(r"[^\0-\x3e\x40-\x7f]+")  # with "?", which programs write for a letter that they lack
-_UNDECODED = "\ufffd"
 _LATIN = "LATIN"
 
 
-def garbled_fault(original: str) -> str:
-    """Return what is wrong with a cell that seems to be the garbled word `original`."""
-    return f"differs from “{original}” only in letters beyond ASCII: {_ADVICE}. If it is another word, pass --level"
+def undecoded_fault(*, is_text: bool) -> str:
+    """Return what is wrong with a cell that has `UNDECODED`. `is_text` says whether it is in a text file."""
+    return f"has a character that could not be decoded: {ENCODING_ADVICE if is_text else 'correct it in the table'}"
+
+
+def garbled_fault(original: str, option: str, *, is_text: bool) -> str:
+    """Return what is wrong with a cell that may be a garbled word.
+
+    Args:
+        original: The listed word that it resembles.
+        option: The option with which the owner says that it is another word.
+        is_text: Whether it is in a text file.
+    """
+    fault = f"differs from “{original}” only in characters beyond ASCII. If it is another word, pass {option}"
+    return f"{fault}. If it is garbled, correct it{' or pass --encoding' if is_text else ''}"
 
 
 class ListedWords:
-    """The words that a schema lists for one category, to compare unknown cells with.
+    """The words that a schema and a table's owner list for one column, to compare unknown cells with.
 
     Args:
-        words: The levels, their aliases and the words for a missing value, as the schema spells them.
+        words: The words that have a meaning in the column, also those for a missing value, as they are spelt.
         guess: The code page in which the file is read, if that is a guess.
     """
 
@@ -41,6 +54,17 @@ class ListedWords:
         )
         """Whether the encoding is a guess, and ASCII letters do not suffice to recognise some of the words."""
 
+    def is_garbled(self, cell: str) -> bool:
+        """Return whether an unknown cell has lost a character, or seems a garbled form of a listed word."""
+        return UNDECODED in cell or self.original_of(cell) is not None
+
+    def fault(self, cell: str, option: str, *, is_text: bool) -> str:
+        """Return what is wrong with a cell that `is_garbled`. The other arguments are those of `garbled_fault`."""
+        original = None if UNDECODED in cell else self.original_of(cell)
+        if original is None:
+            return undecoded_fault(is_text=is_text)
+        return garbled_fault(original, option, is_text=is_text)
+
     def original_of(self, cell: str) -> str | None:
         """Return the listed word of which an unknown cell seems a garbled form; None if there is none."""
         if not self._by_outline or not _BEYOND_ASCII.search(cell):
@@ -49,7 +73,7 @@ class ListedWords:
             return word
         outline = _outline(cell)
         word = self._by_outline.get(outline)
-        if word is None or _UNDECODED in cell:
+        if word is None or UNDECODED in cell:
             return word
         # Two words in one other script, such as the Chinese names of two wards, are simply different.
         is_other_word = _LATIN not in _scripts(cell) and _scripts(cell) & _scripts(word)

@@ -21,7 +21,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fl_device.errors import DeviceError
-from fl_device.garbling import NO_LEVEL, ListedWords, garbled_fault
+from fl_device.garbling import NO_LEVEL, ListedWords
 from fl_device.rows import RecordShape, ShiftedRows, classify_row
 from fl_device.textfile import (
     BLANKS,
@@ -104,7 +104,7 @@ class Table:
             )
         keep = _are_records(records, read, columns)
         for column, values in zip(columns, read):
-            if column["kind"] == "category":
+            if column["kind"] != "number":
                 _reject_garbled_words(records, column, values, keep, self._guess)
         uneven = _uneven_rows_warning(records, keep)
         misfits = np.isinf(read) & keep
@@ -459,15 +459,18 @@ def _parse_category_column(column: dict[str, Any], cells: list[str]) -> Float64:
 def _reject_garbled_words(
     found: _ParsedTable, column: dict[str, Any], codes: Float64, keep: npt.NDArray[np.bool_], guess: str | None
 ) -> None:
-    """Raise an error if a wrong encoding seems to have garbled a category's levels in the records `keep`."""
+    """Raise an error if a wrong encoding seems to have garbled a column's words in the records `keep`."""
     listed, cells = ListedWords(column.get("listed", ()), guess), found.column(found.places[column["name"]][0])
     is_unknown = codes == column["words"].get("*", _MISFIT)
     rows = {cells[row]: row for row in np.flatnonzero(is_unknown & keep)[::-1]}
     rows = {cell: row for cell, row in rows.items() if cell and folded(cell) not in column["words"]}
-    remedy = "Pass --encoding to fl-device, or --level to your organisation's `participant run`."
+    remedy = "Pass --encoding to fl-device, and a word's meaning to your organisation's `participant run`."
+    option = column.get("option", f"--level {column['name']}=WORD=LEVEL")
+    # Unless a level takes all other words, a damaged cell that resembles no listed word is invalid like any other.
+    is_garbled = listed.is_garbled if "*" in column["words"] else listed.original_of
     for cell, row in sorted(rows.items(), key=lambda pair: pair[1]):
-        if (original := listed.original_of(cell)) is not None:
-            message = f"row {found.first + row}, {column['name']}: {garbled_fault(original)}"
+        if is_garbled(cell):
+            message = f"row {found.first + row}, {column['name']}: {listed.fault(cell, option, is_text=True)}"
             raise DeviceError("FL-DATA-INVALID", message, remedy)
     has_level = (keep & ~is_unknown & ~np.isnan(codes)).any()
     if listed.may_hide_garbling and not has_level and not all(map(str.isascii, rows)):

@@ -157,6 +157,11 @@ class ReadingOptions:
             | {word: levels.index(level) for word, level in meant.items() if level in levels}
         )
 
+    def spellings(self, column: str) -> list[str]:
+        """Return the cell texts that the user has explained for a column, as the user has spelt them."""
+        named = (self.yes.get(column, ()), self.no.get(column, ()), self.levels.get(column, {}))
+        return [word for words in named for word in ([words] if isinstance(words, str) else words)]
+
     def arguments(self) -> list[str]:
         """Return these options as command-line arguments, such as `--column`, `--unit` and `--answer`."""
         pairs = {"--column": self.columns, "--unit": self.units, "--answer": self.answers}

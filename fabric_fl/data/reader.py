@@ -420,6 +420,7 @@ class _RowReader:
                 folder,
                 self._qualifiers.applied(column.name),
                 layout.guessed_encoding,
+                is_text=layout.is_text,
             )
             for column in schema.file_columns
         ]

@@ -2,17 +2,19 @@
 
 A cell's normalised text is a "word". The schema and common usage give words their meanings. The table's owner adds
 more (`said`) in a web form, or with `--yes died=2`, `--no` and `--level`. An unknown word makes its cell invalid,
-unless a level has the alias `*`, or the word gets the code `OTHER`. A garbled level is always invalid.
+unless a level has the alias `*`, or the word gets the code `OTHER`. A garbled word is always invalid.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, time, timedelta
 
 import numpy as np
 
 from fabric_fl.data.formats.source import TypedCells
+from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.units import Quantity
 from fabric_fl.data.schema import Category, Column, YesNo
 from fabric_fl.data.values import Block, Integers, smallest_type
@@ -37,7 +39,7 @@ class WordCells:
         column: The column's definition in the schema.
         missing: Normalised texts that mean a missing value. A text that the column itself defines keeps that meaning.
         said: The meanings that the owner has given to words: 1 for yes and 0 for no, or a level's index.
-        listed: The schema's words, of which a garbled one must not count as the level with the alias `*`.
+        listed: The schema's and the owner's words, of which a garbled one must not count as just another word.
     """
 
     def __init__(
@@ -59,7 +61,7 @@ class WordCells:
         return self._known.placeholders
 
     def has_only_foreign_words(self, values: Integers) -> bool:
-        """Return whether none of a category's `values` is a listed level, and an unknown word was beyond ASCII."""
+        """Return whether none of a column's `values` is a listed word, and an unknown word was beyond ASCII."""
         return self._known.has_foreign_word and not ((values >= 0) & (values != self._known.other)).any()
 
     def meanings(self, cells: Iterable[object]) -> dict[str, int | None]:
@@ -121,11 +123,29 @@ def missing_words(column: Column, everywhere: Iterable[str]) -> frozenset[str]:
     return words if isinstance(column, Category) else words | {"na", "n/a", "null"}
 
 
-def listed_words(column: Column, missing: Iterable[str]) -> list[str]:
-    """Return a category's levels, aliases and words for a missing value, as they are spelt; none for other columns."""
-    if not isinstance(column, Category):
+def listed_words(column: Column, missing: Iterable[str], explained: Iterable[str]) -> list[str]:
+    """Return the words that are listed for a yes-no or categorical column, as they are spelt; none for other columns.
+
+    Args:
+        column: The column's definition in the schema.
+        missing: The words that mean a missing value in all columns.
+        explained: The words to which the owner has given a meaning in this column.
+    """
+    if isinstance(column, Category):
+        words = [word for level in column.levels for word in (level.name, *level.aliases)]
+    elif isinstance(column, YesNo):
+        words = [*column.means_yes, *column.means_no]
+    else:
         return []
-    return [*(word for level in column.levels for word in (level.name, *level.aliases)), *column.missing, *missing]
+    return [*words, *explained, *column.missing, *missing]
+
+
+def other_word_option(column: YesNo | Category) -> str:
+    """Return the option with which the owner gives a meaning to an unlisted word. WORD stands for that word."""
+    if isinstance(column, YesNo):
+        return " or ".join(shlex.join((option, f"{column.name}=WORD")) for option in ("--yes", "--no"))
+    level = next((level.name for level in column.levels if "*" in level.aliases), "LEVEL")
+    return shlex.join(ReadingOptions(levels={column.name: {"WORD": level}}).arguments())
 
 
 def is_code(word: str) -> bool:
@@ -163,7 +183,7 @@ class _CodeCache(dict[object, int]):
                 return self._words[spelled]
             if spelled in self._missing:
                 return _MISSING
-        if self._listed is not None and self._listed.original_of(str(cell)) is not None:
+        if self._listed is not None and self._listed.is_garbled(str(cell)):
             return _MISFIT
         self.has_foreign_word |= not word.isascii()
         if "*" in self._words and word in PLACEHOLDERS:

@@ -20,7 +20,7 @@ from fabric_fl.data.formats.source import Columns, Row, RowBlock, TypedCells
 from fabric_fl.data.identifiers import ROUNDED
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
-from fabric_fl.data.parsing.categories import WordCells, listed_words, missing_words
+from fabric_fl.data.parsing.categories import WordCells, listed_words, missing_words, other_word_option
 from fabric_fl.data.parsing.currencies import is_currency
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST, DateCells
 from fabric_fl.data.parsing.header import SINCE, UNTIL, VALUE, Place
@@ -36,7 +36,7 @@ from fabric_fl.data.subject_ids import GroupCells
 from fabric_fl.data.values import Block, Integers, missing_in
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import PLACEHOLDERS, folded, without_zeros
-from fl_device.garbling import NO_LEVEL, ListedWords, garbled_fault
+from fl_device.garbling import NO_LEVEL, ListedWords
 
 MAX_TRACKED_MISFITS = 100_000
 """Up to this many invalid cells in a column, the numbers of all their rows are kept."""
@@ -108,6 +108,7 @@ class ColumnParser:
         qualifiers: The other columns that say how to read this one's numbers. Each key says what such a column holds
             (units, signs, or < and >), and the value is its position and the owner's answer about it.
         guessed_encoding: The code page in which the file is read, if that is a guess.
+        is_text: Whether the table is a text file.
     """
 
     def __init__(
@@ -120,7 +121,10 @@ class ColumnParser:
         folder: Path | None = None,
         qualifiers: Mapping[str, tuple[int, str]] | None = None,
         guessed_encoding: str | None = None,
+        *,
+        is_text: bool = False,
     ) -> None:
+        self._is_text = is_text
         self._qualifiers = dict(qualifiers or {})
         if place is not None and place.unit_position is not None:
             self._qualifiers[UNITS] = place.unit_position, ""
@@ -132,7 +136,7 @@ class ColumnParser:
         self._said = said = options.word_codes(column.name, column.answers)
         answered = (word for word, answer in self._answers.items() if word in PLACEHOLDERS and answer == "missing")
         words = missing_words(column, (*missing, *answered))
-        self._listed = ListedWords(listed_words(column, missing), guessed_encoding)
+        self._listed = ListedWords(listed_words(column, missing, options.spellings(column.name)), guessed_encoding)
         self.numbers: NumberCells | None = None
         self.formats: MixedFormats | None = None
         self.group_cells: GroupCells | None = None
@@ -254,14 +258,21 @@ class ColumnParser:
     def misfit(self, row: int, cell: str, reading: str) -> Problem:
         """Return the `Problem` for an invalid cell, with a question for the owner if an answer could make it valid."""
         name, reader = self.column.name, self._dates or self.numbers
-        if (original := self._listed.original_of(cell)) is not None:
-            return Problem.in_cell(row, name, cell, garbled_fault(original))
+        if isinstance(self.column, YesNo | Category) and self._listed.is_garbled(cell):
+            fault = self._listed.fault(cell, other_word_option(self.column), is_text=self._is_text)
+            return Problem.in_cell(row, name, cell, fault)
         if reader is None:
             faults = {YesNo.kind: "is neither yes nor no", Group.kind: ROUNDED}
             return Problem.in_cell(row, name, cell, faults.get(self.column.kind, "is not one of the levels"))
         if (question := reader.question(cell)) is not None:
             return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
         return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
+
+    def has_garbled_word(self) -> bool:
+        """Return whether one of the invalid cells that messages quote seems to be a garbled word."""
+        return isinstance(self._words, WordCells) and any(
+            self._listed.is_garbled(cell) for _, cell in self.candidates[NOTHING].quoted
+        )
 
     def encoding_problem(self, values: Integers) -> Problem | None:
         """Return a problem if a guessed encoding may have garbled all levels beyond recognition; otherwise None."""

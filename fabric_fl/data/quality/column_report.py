@@ -47,13 +47,15 @@ class ColumnReport:
         """Return a column's values under the chosen decimal mark or date order, and report their problems."""
         findings = self.findings
         values, has_question = parser.candidates[reading].parts.whole(), False
+        about_encoding = parser.encoding_problem(values)
+        is_garbled = about_encoding is not None or parser.has_garbled_word()
         if (meanings := parser.meanings(self.options.missing)) is not None:
             has_question = self._ask_meaning(parser, meanings, values)
             values = meanings.settle(values)
-            findings.notes += filter(None, [meanings.note()])
+            findings.notes += filter(None, [None if is_garbled else meanings.note()])
         problems = len(findings.problems)
-        findings.problems += filter(None, [parser.encoding_problem(values)])
-        if not has_question:  # A question about the words replaces the messages about single cells.
+        findings.problems += filter(None, [about_encoding])
+        if is_garbled or not has_question:  # Otherwise, a question replaces the messages about single cells.
             self._report_column_problems(parser, reading)
         can_check_distribution = (
             len(findings.problems) == problems and not self.each_by_itself and not self.schema.is_for_prediction

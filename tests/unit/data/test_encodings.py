@@ -5,11 +5,12 @@
 import sys
 from types import SimpleNamespace
 
+import pandas as pd
 import pytest
 
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.options import ReadingOptions
-from fabric_fl.data.reader import examine, read_table
+from fabric_fl.data.reader import examine, read_new_records, read_table
 from fabric_fl.data.schema import Category, Level, Schema, YesNo
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.devices.columns import columns_of
@@ -19,6 +20,7 @@ from fl_device.errors import DeviceError
 from fl_device.textfile import encoding_of
 
 WARDS = ["Köln", "Süd", "Café"]
+YES_NO = Schema((YesNo("ward"), YesNo("sick")), "sick")
 
 
 def schema_of(levels, has_other=True):
@@ -102,12 +104,11 @@ def test_a_letter_that_a_power_cut_has_torn_does_not_change_the_encoding(wards):
 @pytest.mark.parametrize(
     ("level", "garbled"),
     [
-        *(("sévère", word) for word in ("sévčre", "SÃ©vÃ¨re", "s\ufffdv\ufffdre", "s?v?re")),
+        *(("sévère", word) for word in ("sévčre", "SÃ©vÃ¨re", "s?v?re")),
         ("mäßig", "m‰ﬂig"),
         ("5 µg", "5 Âµg"),
         ("β-blocker", "Î²-blocker"),
         ("18–39", "18â€“39"),
-        ("男", "\ufffd\ufffd"),
     ],
 )
 def test_one_garbled_level_stops_the_reading(wards, level, garbled, has_other):
@@ -152,7 +153,7 @@ def test_the_owner_can_say_that_a_similar_word_is_another_one(wards):
         (["léger", "sévère"], "cp1252", "cp1250", "differs from “sévère”"),
         (["none", "sévère"], "cp1252", "gb18030", "differs from “sévère”"),
         (["none", "男"], "gb18030", "cp950", "differs from “男”"),
-        (["мужской", "женский"], "koi8-r", "cp1251", "no cell has a listed level"),
+        (["мужской", "женский"], "koi8-r", "cp1251", "no cell has a listed word"),
     ],
 )
 def test_a_wrong_guess_stops_the_reading_until_the_encoding_is_named(wards, monkeypatch, words, encoding, guess, fault):
@@ -205,3 +206,54 @@ def test_a_byte_order_mark_holds_despite_a_stray_byte(wards, monkeypatch, versio
     content = "\ufeffward,sick,note\nSüd,1,K".encode(encoding) + stray + "ln\nKöln,0,\n".encode(encoding)
 
     assert wards(content, schema_of(WARDS)) == ["Süd", "Köln"]
+
+
+@pytest.mark.parametrize(
+    ("schema", "named", "option"),
+    [
+        (schema_of(["fever"]), {"levels": {"ward": {"fièvre": "fever"}}}, "--level ward=WORD=other"),
+        (schema_of(["fever", "toux"], False), {"levels": {"ward": {"fièvre": "fever"}}}, "--level ward=WORD=LEVEL"),
+        (YES_NO, {"yes": {"ward": ("fièvre", "toux")}}, "--yes ward=WORD or --no ward=WORD"),
+        (YES_NO, {"yes": {"ward": "toux"}, "no": {"ward": "fièvre"}}, "--yes ward=WORD or --no ward=WORD"),
+    ],
+)
+def test_a_garbled_word_of_the_owner_stops_the_reading(wards, monkeypatch, schema, named, option):
+    guessing(monkeypatch, "cp1250")
+    content = text_of(["fièvre"] + ["toux"] * 30).encode("cp1252")
+
+    with pytest.raises((TableError, DeviceError), match=f"row 2, ward: differs from “fièvre”.*pass {option}"):
+        wards(content, schema, ReadingOptions(**named))
+
+
+def test_a_yes_that_is_garbled_beyond_recognition_does_not_count_as_no(written, monkeypatch):
+    guessing(monkeypatch, "cp1251")
+
+    with pytest.raises(TableError, match="ward: no cell has a listed word"):
+        read_table(written(text_of(["болен"] * 4).encode("koi8-r")), YES_NO, ReadingOptions(yes={"ward": "болен"}))
+
+
+def test_no_prediction_is_made_from_a_garbled_yes(written):
+    file = written(text_of(["fièvre"] * 5 + ["fičvre", "fičvre", "toux"]).encode())
+
+    _, is_invalid = read_new_records(file, YES_NO, ReadingOptions(yes={"ward": "fièvre"}))
+
+    assert is_invalid.tolist() == [False] * 5 + [True] * 3
+
+
+@pytest.mark.parametrize(("level", "encoding"), [("sévère", "cp1252"), ("男", "gb18030"), ("男", "cp932")])
+def test_a_cell_that_a_named_encoding_cannot_decode_is_not_other(wards, level, encoding):
+    content = text_of(["none", level]).encode(encoding)
+
+    with pytest.raises((TableError, DeviceError), match=r"row 3, ward: has a character that could not be.*--encoding"):
+        wards(content, schema_of(["none", level]), ReadingOptions(encoding="utf-8"))
+
+
+def test_a_similar_word_in_a_data_frame_gets_the_whole_option_and_no_advice_on_encodings():
+    schema = Schema((Category("age group", levels=(Level("≥65"), Level("rest", ("*",)))), YesNo("sick")), "sick")
+
+    (problem,) = examine(pd.DataFrame({"age group": ["≥65", "≤65"], "sick": [0, 1]}), schema).problems
+
+    assert problem.text == (
+        "row 2, age group: differs from “≥65” only in characters beyond ASCII. "
+        "If it is another word, pass --level 'age group=WORD=rest'. If it is garbled, correct it"
+    )

@@ -11,7 +11,8 @@ import re
 from collections import defaultdict
 from decimal import Decimal
 
-from fabric_fl.data.words import word_of
+from fabric_fl.data.words import BinaryText, word_of
+from fl_device.garbling import ENCODING_ADVICE, UNDECODED, undecoded_fault
 
 ROUNDED = (
     "is a long number that a spreadsheet has rounded, so that different people get the same one: export the table "
@@ -57,6 +58,23 @@ def is_rounded(cell: object) -> bool:
         return False
     # R writes exactly 100000 as 1e+05. A spreadsheet has a capital E, and may mean 100001.
     return int(match["power"]) > max(len(match["decimals"] or ""), 0 if "E" in cell else _MAX_EXACT_POWER)
+
+
+def may_be_garbled(cell: object, guess: str | None) -> bool:
+    """Return whether an identifier has lost a character, or has one that depends on the guessed encoding `guess`.
+
+    Unlike a level, an identifier has no list to be compared with, so a wrong guess would go unnoticed.
+    """
+    if not isinstance(cell, str) or cell.isascii() or isinstance(cell, BinaryText):
+        return False
+    return guess is not None or UNDECODED in cell
+
+
+def garbled_id_fault(guess: str | None, *, is_text: bool) -> str:
+    """Return what is wrong with an identifier that `may_be_garbled`. `is_text` says whether it is in a text file."""
+    if guess is None:
+        return f"the identifier {undecoded_fault(is_text=is_text)}"
+    return f"the identifier has characters beyond ASCII, and the file's encoding is a guess: {ENCODING_ADVICE}"
 
 
 def has_decimal_mark(word: str) -> bool:

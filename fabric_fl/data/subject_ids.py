@@ -14,7 +14,7 @@ from uuid import UUID
 
 import numpy as np
 
-from fabric_fl.data.identifiers import Notation, UuidText, identifier, is_rounded
+from fabric_fl.data.identifiers import Notation, UuidText, identifier, is_rounded, may_be_garbled
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.values import Block, Integers
 from fabric_fl.data.words import NOTHING, decoded_bytes, heading, without_zeros, word_of
@@ -23,6 +23,8 @@ T = TypeVar("T")
 
 FINGERPRINT_LIMIT = 1 << 63
 """Fingerprints are uniformly distributed from 0 up to this bound, which is excluded."""
+GARBLED_ID = -2
+"""What replaces the fingerprint of an ID that may be garbled. No table with such a record may be used."""
 _TOP_CELLS = 20  # So many of the most frequent cells are checked for words that mean a missing ID.
 _CACHE_SIZE = 200_000
 _ID = r" ?(id|ids|nr|no|num|number|nummer|code|key|identifier|pseudonym)"
@@ -144,10 +146,11 @@ class GroupCells:
 
     Args:
         missing: Normalised texts that mean a missing ID.
+        guess: The code page in which the file is read, if that is a guess.
     """
 
-    def __init__(self, missing: frozenset[str]) -> None:
-        self._known = _Fingerprints(missing | NOTHING | {""})
+    def __init__(self, missing: frozenset[str], guess: str | None = None) -> None:
+        self._known = _Fingerprints(missing | NOTHING | {""}, guess)
 
     def glance(self, cells: Sequence[object]) -> Integers:
         """Return a 64-bit hash (fingerprint) of the patient or machine ID in each cell."""
@@ -184,7 +187,8 @@ def replaced(prints: Integers, changes: Mapping[int, int]) -> Integers:
 
 def fingerprint(name: str) -> int:
     """Return the 64-bit hash (fingerprint) of a patient or machine ID, as the table reader computes it."""
-    return int(GroupCells(frozenset()).glance([name])[0])
+    found = int(GroupCells(frozenset()).glance([name])[0])
+    return _hash(identifier(name)) if found == GARBLED_ID else found  # Earlier releases stored such IDs.
 
 
 def possible_fingerprints(name: str) -> set[int]:
@@ -219,8 +223,9 @@ def _hash(word: str) -> int:
 class _Fingerprints(dict[object, int]):
     """A cache of the hash (fingerprint) of each distinct ID cell."""
 
-    def __init__(self, missing: frozenset[str]) -> None:
+    def __init__(self, missing: frozenset[str], guess: str | None) -> None:
         self._missing = missing
+        self._guess = guess
         self.notation = Notation()
         self.former: dict[int, int] = {}
 
@@ -231,6 +236,8 @@ class _Fingerprints(dict[object, int]):
             fingerprint = _MISSING_ID
         elif is_rounded(cell):
             fingerprint = _ROUNDED
+        elif may_be_garbled(cell, self._guess):
+            fingerprint = GARBLED_ID
         else:
             fingerprint = _hash(word)
             self.notation.add(written)

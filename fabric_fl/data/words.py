@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import unicodedata
 
+from fl_device.garbling import UNDECODED
 from fl_device.words import folded, heading, minus_first, without_zeros, word_of
 
 __all__ = [
@@ -66,6 +67,7 @@ _PERSONAL_IN_CHINESE = re.compile(
 )
 _BIRTHDAY_IN_CHINESE = re.compile("出生(日|年|时间)|生日|生年月日")
 _ESCAPES_TO_WINDOWS = {0xDC00 + byte: bytes([byte]).decode("cp1252", "replace") for byte in range(128, 256)}
+_UUID_BYTES = 16
 _DIGIT = re.compile(r"(?![0-9])\d")
 
 
@@ -86,6 +88,13 @@ def with_ascii_digits(word: str) -> str:
     return word if word.isascii() else _DIGIT.sub(lambda digit: str(unicodedata.decimal(digit[0])), word)
 
 
+class BinaryText(str):
+    """The text of 16 bytes that cannot all be decoded. They may be a UUID, by which an erasure finds this text."""
+
+    __slots__ = ()
+
+
 def decoded_bytes(cell: bytes) -> str:
     """Return the text of a cell that holds bytes: UTF-8, with any other bytes as Windows-1252."""
-    return cell.decode("utf-8", "surrogateescape").translate(_ESCAPES_TO_WINDOWS)
+    text = cell.decode("utf-8", "surrogateescape").translate(_ESCAPES_TO_WINDOWS)
+    return BinaryText(text) if len(cell) == _UUID_BYTES and UNDECODED in text else text

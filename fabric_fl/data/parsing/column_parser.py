@@ -17,7 +17,7 @@ from fabric_fl.data.clarifications import LIMITS, SIGNS, UNIT, UNITS, Question
 from fabric_fl.data.errors import Problem
 from fabric_fl.data.formats.column_buffer import ColumnBuffer, new_buffer
 from fabric_fl.data.formats.source import Columns, Row, RowBlock, TypedCells
-from fabric_fl.data.identifiers import ROUNDED
+from fabric_fl.data.identifiers import ROUNDED, garbled_id_fault
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import WordCells, listed_words, missing_words, other_word_option
@@ -32,7 +32,7 @@ from fabric_fl.data.quality.outliers import atypical, code_questions, unit_quest
 from fabric_fl.data.quality.rounding_loss import RoundingLoss
 from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
 from fabric_fl.data.schemafile import units_of
-from fabric_fl.data.subject_ids import GroupCells
+from fabric_fl.data.subject_ids import GARBLED_ID, GroupCells
 from fabric_fl.data.values import Block, Integers, missing_in
 from fabric_fl.data.words import NOTHING as NO_VALUE
 from fabric_fl.data.words import PLACEHOLDERS, folded, without_zeros
@@ -124,6 +124,7 @@ class ColumnParser:
         *,
         is_text: bool = False,
     ) -> None:
+        self._guess = guessed_encoding
         self._is_text = is_text
         self._qualifiers = dict(qualifiers or {})
         if place is not None and place.unit_position is not None:
@@ -156,7 +157,7 @@ class ColumnParser:
         elif isinstance(column, YesNo | Category):
             self._words = WordCells(column, words, said, self._listed)
         elif isinstance(column, Group):
-            self._words = self.group_cells = GroupCells(words)
+            self._words = self.group_cells = GroupCells(words, guessed_encoding)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
         # The decimal marks that give every plausible number that the other one gives, so far.
@@ -274,8 +275,14 @@ class ColumnParser:
             self._listed.is_garbled(cell) for _, cell in self.candidates[NOTHING].quoted
         )
 
-    def encoding_problem(self, values: Integers) -> Problem | None:
-        """Return a problem if a guessed encoding may have garbled all levels beyond recognition; otherwise None."""
+    def encoding_problem(self, values: Integers, rows: npt.NDArray[np.int64]) -> Problem | None:
+        """Return a problem if an ID may be garbled, or all listed words beyond recognition; otherwise None.
+
+        `rows` has the row number of each of the column's `values`.
+        """
+        if self.group_cells is not None and (is_garbled := values == GARBLED_ID).any():
+            fault = garbled_id_fault(self._guess, is_text=self._is_text)
+            return Problem(f"row {rows[is_garbled.argmax()]}, {self.column.name}: {fault}")
         if not self._listed.may_hide_garbling or not isinstance(self._words, WordCells):
             return None
         return Problem(f"{self.column.name}: {NO_LEVEL}") if self._words.has_only_foreign_words(values) else None

@@ -47,7 +47,7 @@ class ColumnReport:
         """Return a column's values under the chosen decimal mark or date order, and report their problems."""
         findings = self.findings
         values, has_question = parser.candidates[reading].parts.whole(), False
-        about_encoding = parser.encoding_problem(values)
+        about_encoding = parser.encoding_problem(values, self.places)
         is_garbled = about_encoding is not None or parser.has_garbled_word()
         if (meanings := parser.meanings(self.options.missing)) is not None:
             has_question = self._ask_meaning(parser, meanings, values)

@@ -3,18 +3,21 @@
 # ruff: noqa: RUF001 - letters of other scripts
 
 import sys
+from dataclasses import replace
 from types import SimpleNamespace
+from uuid import UUID
 
 import pandas as pd
 import pytest
 
 from fabric_fl.data.errors import TableError
+from fabric_fl.data.link_keys import patient_numbers, read_identifiers
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.reader import examine, read_new_records, read_table
-from fabric_fl.data.schema import Category, Level, Schema, YesNo
+from fabric_fl.data.schema import Category, Group, Level, Schema, YesNo
 from fabric_fl.data.spec import DataSpec
+from fabric_fl.data.subject_ids import fingerprint, possible_fingerprints
 from fabric_fl.devices.columns import columns_of
-from fabric_fl.learning.tabular.local_table import OwnTable
 from fl_device import table as device
 from fl_device.errors import DeviceError
 from fl_device.textfile import encoding_of
@@ -175,16 +178,12 @@ def test_other_words_are_no_sign_of_a_wrong_guess(wards, monkeypatch, levels, wo
     assert wards(text_of(words).encode(encoding), schema_of(levels)) == expected
 
 
-def test_an_error_about_a_header_and_names_for_linking_come_with_the_guess(written, monkeypatch, caplog):
+def test_an_error_about_a_header_comes_with_the_guess(written, monkeypatch):
     guessing(monkeypatch, "cp1250")
     file = written("name,fièvre,smokes,sick\nMuñoz,1,1,1\nPeña,0,1,0\n".encode("cp1252"))
 
     with pytest.raises(TableError, match=r"no column for fièvre; .*Windows-1250.*--encoding cp1252"):
         read_table(file, Schema((YesNo("fièvre"), YesNo("sick")), "sick"))
-    OwnTable(file).with_people(
-        Schema((YesNo("smokes"), YesNo("sick")), "sick"), {"name": "name"}, [], lambda each: each
-    )
-    assert "--encoding cp1252" in caplog.text
 
 
 def test_a_device_with_python_3_9_reads_utf_8_or_a_named_encoding(written, monkeypatch):
@@ -257,3 +256,55 @@ def test_a_similar_word_in_a_data_frame_gets_the_whole_option_and_no_advice_on_e
         "row 2, age group: differs from “≥65” only in characters beyond ASCII. "
         "If it is another word, pass --level 'age group=WORD=rest'. If it is garbled, correct it"
     )
+
+
+def patients_of(ids):
+    return "patient id,ward,sick\n" + "".join(f"{each},1,{number % 2}\n" for number, each in enumerate(ids))
+
+
+@pytest.fixture(params=["group", "undeclared", "linking"])
+def people(request):
+    """Return a function that reads a table's IDs for one of their uses, and returns the set of their fingerprints."""
+
+    def read(data, options=None):
+        if request.param == "group":
+            return {*read_table(data, replace(YES_NO, group=Group("patient id")), options).groups.tolist()}
+        table = read_table(data, YES_NO, options)
+        if request.param == "undeclared":
+            return {*patient_numbers(data, table, options)[1].tolist()}
+        return {*map(fingerprint, read_identifiers(data, table, {"id": "patient id"}, [], options)[0]["id"])}
+
+    return read
+
+
+@pytest.mark.parametrize("name", ["Tromsø-1", "Weiß"])
+def test_an_id_beyond_ascii_needs_a_named_encoding(people, written, monkeypatch, name):
+    guessing(monkeypatch, "cp1257")
+    file = written(patients_of(["Oslo-1", name]).encode("cp1252"))
+
+    with pytest.raises(TableError, match=r"row 3, patient id: .* encoding is a guess: .*--encoding"):
+        people(file)
+    assert people(file, ReadingOptions(encoding="cp1252")) == {fingerprint("Oslo-1"), fingerprint(name)}
+
+
+def test_ids_in_ascii_need_no_named_encoding_whatever_stands_below_them(people, written, monkeypatch):
+    guessing(monkeypatch, "cp1252")
+    file = written((patients_of(["a", "b", "c"]) + "Geprüft von Müller,,\n").encode("cp1252"))
+
+    assert people(file) == {*map(fingerprint, "abc")}
+
+
+@pytest.mark.parametrize(("own", "named"), [("utf-8-sig", None), ("utf-8", "utf-8")])
+def test_ids_that_cannot_be_decoded_do_not_become_one_person(people, written, own, named):
+    file = written(patients_of(["Süß"]).encode(own) + "Müller,1,1\nMöller,1,0\n".encode("cp1252"))
+
+    with pytest.raises(TableError, match=r"row 3, patient id: .* could not be decoded: .*--encoding"):
+        people(file, ReadingOptions(encoding=named))
+
+
+def test_a_data_frame_may_have_a_uuid_as_bytes_but_no_id_that_has_lost_a_character(people):
+    uuid = UUID(bytes=b"\x81" * 16)
+
+    assert people(pd.DataFrame({"patient id": [uuid.bytes], "ward": 1, "sick": 1})) <= possible_fingerprints(str(uuid))
+    with pytest.raises(TableError, match="could not be decoded: correct it in the table"):
+        people(pd.DataFrame({"patient id": ["M\ufffdller"], "ward": 1, "sick": 1}))

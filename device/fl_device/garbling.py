@@ -33,8 +33,11 @@ def garbled_fault(original: str, option: str, *, is_text: bool) -> str:
         option: The option with which the owner says that it is another word.
         is_text: Whether it is in a text file.
     """
-    fault = f"differs from “{original}” only in characters beyond ASCII. If it is another word, pass {option}"
-    return f"{fault}. If it is garbled, correct it{' or pass --encoding' if is_text else ''}"
+    remedy = "correct it or pass --encoding" if is_text else "correct it"
+    return (
+        f"differs from “{original}” only in characters beyond ASCII. "
+        f"If it is garbled, {remedy}. If it is another word, pass {option}"
+    )
 
 
 class ListedWords:

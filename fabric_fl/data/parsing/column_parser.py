@@ -269,11 +269,11 @@ class ColumnParser:
             return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
         return Problem.in_cell(row, name, cell, reader.fault(cell, reading))
 
-    def has_garbled_word(self) -> bool:
-        """Return whether one of the invalid cells that messages quote seems to be a garbled word."""
-        return isinstance(self._words, WordCells) and any(
-            self._listed.is_garbled(cell) for _, cell in self.candidates[NOTHING].quoted
-        )
+    def garbled_words(self) -> set[str]:
+        """Return those of the invalid cells that messages quote which seem to be garbled words."""
+        if not isinstance(self._words, WordCells):
+            return set()
+        return {cell for _, cell in self.candidates[NOTHING].quoted if self._listed.is_garbled(cell)}
 
     def encoding_problem(self, values: Integers, rows: npt.NDArray[np.int64]) -> Problem | None:
         """Return a problem if an ID may be garbled, or all listed words beyond recognition; otherwise None.

@@ -48,7 +48,7 @@ class ColumnReport:
         findings = self.findings
         values, has_question = parser.candidates[reading].parts.whole(), False
         about_encoding = parser.encoding_problem(values, self.places)
-        is_garbled = about_encoding is not None or parser.has_garbled_word()
+        is_garbled = about_encoding is not None or bool(parser.garbled_words())
         if (meanings := parser.meanings(self.options.missing)) is not None:
             has_question = self._ask_meaning(parser, meanings, values)
             values = meanings.settle(values)
@@ -115,7 +115,10 @@ class ColumnReport:
         """Report a column's invalid cells, implausible values, missing values and rounding loss to its owner."""
         column, candidate, doubts = parser.column, parser.candidates[reading], self.findings.doubts
         misfits, more = list[Problem](), candidate.misfits
+        garbled = parser.garbled_words()
         for problem in (parser.misfit(row, cell, reading) for row, cell in candidate.quoted):
+            if problem.shown in garbled and any(problem.shown == other.shown for other in misfits):
+                continue  # Its advice is long, and holds for all cells with that word.
             if problem.question is None or all(problem.question != other.question for other in misfits):
                 misfits.append(problem)
                 more -= 1

@@ -250,11 +250,12 @@ def test_a_cell_that_a_named_encoding_cannot_decode_is_not_other(wards, level, e
 def test_a_similar_word_in_a_data_frame_gets_the_whole_option_and_no_advice_on_encodings():
     schema = Schema((Category("age group", levels=(Level("≥65"), Level("rest", ("*",)))), YesNo("sick")), "sick")
 
-    (problem,) = examine(pd.DataFrame({"age group": ["≥65", "≤65"], "sick": [0, 1]}), schema).problems
+    first, more = examine(pd.DataFrame({"age group": ["≥65", "≤65"] * 3, "sick": [0, 1] * 3}), schema).problems
 
-    assert problem.text == (
+    assert more.text == "age group: 2 more such cells"
+    assert first.text == (
         "row 2, age group: differs from “≥65” only in characters beyond ASCII. "
-        "If it is another word, pass --level 'age group=WORD=rest'. If it is garbled, correct it"
+        "If it is garbled, correct it. If it is another word, pass --level 'age group=WORD=rest'"
     )
 
 

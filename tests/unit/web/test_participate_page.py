@@ -310,7 +310,7 @@ def test_a_task_with_noise_holds_out_no_share(tmp_path, is_counting):
     with asked_with_noise(tmp_path, is_counting=is_counting) as visitor:
         assert "Drop a second table here" in visitor.read(NOISY)
         assert holdout_of_new_job(visitor) is None
-        assert "holdout" not in json.loads((tmp_path / "desk/parts/noisy.json").read_text())  # 0.8.0 can read it.
+        assert json.loads((tmp_path / "desk/parts/noisy.json").read_text())["holdout"] == ""
 
 
 def test_a_job_with_noise_that_has_begun_with_a_share_keeps_it(tmp_path):

@@ -2,8 +2,8 @@
 
 Results have totals for each level of a yes-no or category column. If exactly one of the people in whom two analyses
 differ has some level, the difference of that level's totals is that person's. This counts only if the person has
-entered or left the organisation's table, or was corrected in it. An exclusion by one of the analyses does not count,
-because the questions of one study exclude different people from the same table.
+entered or left the organisation's table, or was corrected in it, also by filling an empty cell. An exclusion from an
+unchanged table does not count, because the questions of one study exclude different people from the same table.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ class SingleRecordSearch:
         read, before = self._read, earlier.read
         is_new, is_corrected = difference.pairs < 0, _corrected(difference)
         is_lost = _unpaired(difference, len(before))
-        is_gone, is_other_export = self._compare_export(earlier)
+        is_gone, is_other_export = self._compare_export(earlier, difference)
         # The differing records: new ones, corrected ones as they are and as they were, and those that are lacking.
         now, then = np.flatnonzero(is_new | is_corrected), np.flatnonzero(is_lost)
         corrected = difference.pairs[is_corrected]
@@ -76,15 +76,37 @@ class SingleRecordSearch:
                 if _has_level_of_one(levels[is_filled], people[is_filled], is_certain[is_filled]):
                     yield name
 
-    def _compare_export(self, earlier: PastAnalysis) -> tuple[Mask, bool]:
+    def _compare_export(self, earlier: PastAnalysis, difference: CohortDifference) -> tuple[Mask, bool]:
         """Return a mask of an earlier analysis's records that have left the table, and whether the table differs."""
         assert earlier.flow is not None
         is_gone = _unpaired(CohortDifference.of(self._whole, earlier.read), len(earlier.read))
-        return is_gone, bool(is_gone.any()) or self._flow.available != earlier.flow.available
+        has_other_people = bool(is_gone.any()) or self._flow.available != earlier.flow.available
+        newcomers = difference.count(difference.new)
+        return is_gone, has_other_people or _has_corrected_exclusions(earlier.flow, self._flow, newcomers)
 
     @cached_property
     def _whole(self) -> RecordHashes:
         return RecordHashes.of_table(self._guard.hasher, self._available, self._columns)
+
+
+def _has_corrected_exclusions(earlier: OwnFlow, later: OwnFlow, newcomers: int) -> bool:
+    """Return whether the exclusions of two analyses show that the table has changed among the excluded records.
+
+    The history has no hashes of those records, but an unchanged table loses the same people to the same condition.
+
+    Args:
+        earlier: The earlier analysis's numbers of excluded people.
+        later: The new analysis's numbers.
+        newcomers: The number of people whom only the new analysis includes.
+    """
+    before, now = (
+        {(each.reason, each.column): each.people for each in flow.exclusions if each.column}
+        for flow in (earlier, later)
+    )
+    # Only people whom the earlier analysis excluded for a reason of its own can be new without a correction.
+    explained = earlier.available - earlier.analysed - sum(before[condition] for condition in before.keys() & now)
+    has_same_conditions = before.keys() == now.keys()
+    return newcomers > explained or (has_same_conditions and (before != now or not explained))
 
 
 def _corrected(difference: CohortDifference) -> Mask:

@@ -23,6 +23,7 @@ columns:
 target: sick
 """
 FIRST = [(20 + n, n % 2, n // 2 % 2) for n in range(60)]
+SUMMARY = {"kind": "summary", "by": "woman"}
 ACCEPTED = ReadingOptions(answers={"single-record": "accept"})
 
 
@@ -33,10 +34,10 @@ def newcomers(women):
 class Study:
     """Three organisations that have summarised their first table, in `march`."""
 
-    def __init__(self, network, folder: Path):
+    def __init__(self, network, folder: Path, rows=FIRST):
         self.network, self.folder = network, folder
         (folder / "schema.yaml").write_text(SCHEMA)
-        self.ask("march", FIRST)
+        self.ask("march", rows)
         for name in NAMES:
             network[name]._member.is_simulated = False
 
@@ -45,8 +46,8 @@ class Study:
         file.write_text("age,woman,sick\n" + "".join(",".join(map(str, row)) + "\n" for row in rows))
         return file
 
-    def ask(self, task, rows, **options):
-        self.network["North"].create_task(task, {"kind": "summary", "by": "woman"}, data=self.folder / "schema.yaml")
+    def ask(self, task, rows, model=SUMMARY, **options):
+        self.network["North"].create_task(task, model, data=self.folder / "schema.yaml")
         tables = dict.fromkeys(NAMES, self.table(FIRST, "others")) | {"South": self.table(rows)}
         return self.network.train(task, tables, **options)
 
@@ -75,6 +76,17 @@ def test_the_only_woman_among_ten_who_have_left_stops_it_too(study):
 
     with pytest.raises(fl.FabricFLError, match="FL-DATA-SINGLE"):
         study.ask("april", [row for row in FIRST if row not in left])
+
+
+@pytest.mark.parametrize("model", [SUMMARY, {"kind": "logistic"}], ids=["same", "other"])
+def test_the_only_woman_among_ten_whose_empty_cells_were_filled_stops_it_too(tmp_path, model):
+    with network_in_memory(tmp_path, []) as network:
+        study = Study(network, tmp_path, FIRST + [(age, "", sick) for age, _, sick in newcomers(1)])
+
+        with pytest.raises(fl.FabricFLError, match="FL-DATA-SINGLE"):
+            study.ask("april", FIRST + newcomers(1), model)
+
+        assert network["South"].msp_id not in network["South"].ledger.status("april").submitted
 
 
 @pytest.mark.parametrize(("women", "is_simulated"), [(2, False), (0, False), (1, True)])

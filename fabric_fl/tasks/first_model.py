@@ -9,7 +9,7 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl._util.waivers import ADAPTED_LAYER
+from fabric_fl._util.waivers import ADAPTED_LAYER, how_to_waive
 from fabric_fl.learning.errors import ModelError
 from fabric_fl.learning.keras.normalisation import are_computed
 from fabric_fl.ledger import FLLedger
@@ -17,31 +17,29 @@ from fabric_fl.ledger.display_names import listed
 from fabric_fl.tasks.taskfile import TaskDraft
 
 _NAMED = 3  # A message names at most so many layers.
-_USE_CONSTANTS = "Pass agreed constants as `mean` and `variance`, or the combined figures of `column_statistics`."
 
 
 def require_no_adapted_layer(ledger: FLLedger, draft: TaskDraft) -> None:
     """Raise ModelError if a new task's first model has a Keras `Normalization` that was adapted to records."""
-    if draft.adapted and ledger.find_task(name := draft.spec["id"]) is None:
+    layers = draft.adapted or _saved_layers(ledger, draft)
+    if layers and ledger.find_task(name := draft.spec["id"]) is None:
         raise ModelError(
-            f"all members can read the first model of {name}, and {_layers(draft.adapted)} would reveal the exact "
-            "means and variances of the records that `adapt` has read",
+            f"all members can read the first model of {name}, and {_layers(layers)} would reveal the exact "
+            "means and variances of records",
             code="FL-PRIVACY-FIRST-MODEL",
-            remedy=f'{_USE_CONSTANTS} If those records are public, pass `accept="{ADAPTED_LAYER}"`. Nothing was sent.',
+            remedy="Pass agreed constants as `mean` and `variance`, or the combined figures of `column_statistics`, "
+            f"in float64. If those records are public, pass {how_to_waive(ADAPTED_LAYER)}. Nothing was sent.",
         )
 
 
-def first_model_warning(ledger: FLLedger, draft: TaskDraft) -> str:
-    """Return a warning if the architecture has constants that may come from `adapt`, as in a saved file; else ""."""
-    model = draft.spec["model"]
-    layers = [] if draft.adapted else _with_computed_constants(model["architecture"])
-    if not layers or any(each.j for each in ledger.tolerant().models_with_digest(model["initial"])):
-        return ""  # The members already have a committed model.
-    return (
-        f"All members can read the first model of {draft.spec['id']}, without masks or noise. It has means and "
-        f"variances in {_layers(layers)}. If these come from your records, they can reveal single values. "
-        f"{_USE_CONSTANTS}"
-    )
+def _saved_layers(ledger: FLLedger, draft: TaskDraft) -> list[str]:
+    """Return the adapted layers of a saved architecture, unless the members already have this model."""
+    model = draft.spec.get("model", {})
+    layers = _with_computed_constants(model.get("architecture", ""))
+    for each in ledger.tolerant().models_with_digest(model["initial"]) if layers else ():
+        if each.j or ledger.task(each.task).model.architecture == model["architecture"]:
+            return []
+    return layers
 
 
 def _layers(names: Sequence[str]) -> str:

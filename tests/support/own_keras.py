@@ -178,7 +178,7 @@ class OwnKerasChecks:
 
             create("adapted", adapted, accept="adapted-layer")
             create("pretrained", keras.layers.Normalization())
-            create("agreed", keras.layers.Normalization(mean=X.mean(0), variance=X.var(0)))
+            create("agreed", keras.layers.Normalization(mean=X.mean(0, "f8"), variance=X.var(0, "f8")))
 
     def test_an_adapted_normalisation_computes_with_the_tasks_values(self, keras, tmp_path):
         def adapted(x):

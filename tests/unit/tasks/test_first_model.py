@@ -1,15 +1,19 @@
-"""Statistics that only look computed get a warning at most. `own_keras.py` has the layers that Keras has adapted."""
+"""A saved first model is refused by its constants' digits. `own_keras.py` has the layers that Keras has adapted."""
 
 import json
+from pathlib import Path
 
 import numpy as np
 import pytest
+from click.testing import CliRunner
 from network_in_memory import network_in_memory
 
 import fabric_fl as fl
+from fabric_fl.cli.task import task
+from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.keras.normalisation import are_computed
-from fabric_fl.tasks.first_model import first_model_warning
-from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.create import checked_draft
+from fabric_fl.tasks.taskfile import read_task_file
 
 X = np.random.default_rng(0).normal(50, 10, (30, 2))
 IMAGENET = np.float32([0.485, 0.456, 0.406]), np.float32([0.229, 0.224, 0.225])
@@ -30,9 +34,37 @@ def test_published_constants_and_their_squares_do_not_look_computed():
     assert are_computed([0, 0], X.var(0))
 
 
-@pytest.mark.parametrize(("mean", "is_warned"), [(X.mean(0, "f4"), True), (X.mean(0), False), (IMAGENET[0], False)])
-def test_a_saved_architecture_is_warned_of_constants_that_adapt_may_have_left(clients, mean, is_warned):
+def task_file(folder, mean):
+    """Write a task whose saved architecture has a `Normalization` with this mean."""
     layer = {"class_name": "Normalization", "config": {"name": "scale", "mean": [*map(float, mean)], "variance": 4}}
-    model = {"kind": "keras", "architecture": json.dumps({"layers": [layer]}), "initial": "ab" * 32}
-    warning = first_model_warning(clients["Org1MSP"], TaskDraft({"id": "study", "model": model}, b""))
-    assert ("the Normalization layer scale" in warning) == is_warned
+    (folder / "model.json").write_text(json.dumps({"class_name": "Sequential", "config": {"layers": [layer]}}))
+    (folder / "initial.safetensors").write_bytes(describe_mlp([2, 1]).encoded()[1])
+    model = "{kind: keras, architecture: model.json, loss: binary_crossentropy, initial: initial.safetensors}"
+    (folder / "task.yaml").write_text(f"id: study\ntrainers: [North]\nrounds: 1\nmodel: {model}\n")
+    return str(folder / "task.yaml")
+
+
+def test_a_task_file_with_an_adapted_layer_is_refused_until_that_is_accepted_by_name(tmp_path):
+    with fl.local_network(["North"]) as network:
+        north, file = network["North"], task_file(tmp_path, X.mean(0, "f4"))
+
+        def run(command, *options):
+            return CliRunner().invoke(task, [command, file, "--profile", str(north.profile), *options])
+
+        for command in ("create", "replace"):
+            refused = run(command, "--accept")
+            assert "FL-PRIVACY-FIRST-MODEL" in f"{refused.output}{refused.exception}"
+        assert north.ledger.find_task("study") is None
+
+        assert run("create", "--accept-only", "adapted-layer").exit_code == 0
+        assert (run("create").exit_code, run("replace").exit_code) == (0, 0)  # The stored task matches its file.
+
+
+@pytest.mark.parametrize("mean", [X.mean(0), IMAGENET[0]], ids=["combined figures", "published constants"])
+def test_a_task_file_with_other_constants_passes(tmp_path, mean):
+    with network_in_memory(tmp_path, []) as network:
+        north = network["North"]
+
+        draft, _ = checked_draft(north.ledger, north.msp_id, read_task_file(Path(task_file(tmp_path, mean))))
+
+    assert draft.spec["id"] == "study"

@@ -13,7 +13,6 @@ from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import LedgerRefused, client
 from fabric_fl.ledger.older_contracts import ContractTooOldError
-from fabric_fl.notices import WarningError
 from fabric_fl.reporting.series_names import newest_of
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.notices import APP_DIGEST
@@ -116,7 +115,7 @@ def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_pa
     assert first.guard.first != second.guard.first == tuple(drafted(other).spec["guard"]["first"])
 
 
-def test_an_error_about_the_first_model_comes_before_the_replaced_task_is_cancelled(north, tmp_path, monkeypatch):
+def test_an_error_about_the_first_model_comes_before_the_replaced_task_is_cancelled(north, tmp_path):
     replace_task(north.ledger, north._member.store, north.msp_id, task_file(tmp_path, name="kept"))
     layer = {
         "class_name": "Normalization",
@@ -124,9 +123,8 @@ def test_an_error_about_the_first_model_comes_before_the_replaced_task_is_cancel
     }
     draft = task_file(tmp_path, "masking: {groups: 1}", name="kept")
     draft = replace(draft, spec=draft.spec | {"model": draft.spec["model"] | {"architecture": json.dumps(layer)}})
-    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-FIRST-MODEL")
 
-    with pytest.raises(WarningError, match="first model of kept-2"):
+    with pytest.raises(FabricFLError, match=r"FL-PRIVACY-FIRST-MODEL.*first model of kept-2"):
         replace_task(north.ledger, north._member.store, north.msp_id, draft)
 
     assert north.ledger.status("kept").state == "created"

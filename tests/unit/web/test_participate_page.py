@@ -277,7 +277,7 @@ def table_of(count):
 
 
 @contextmanager
-def asked_with_noise(folder, *, is_counting=False, **options):
+def asked_with_noise(folder, *, is_counting=False, has_sent=False, **options):
     """Yield a data manager who has added a table for the task `noisy`, whose purpose has privacy budgets."""
     scene = consortium()
     spec = scene.read("tasks:Read", "heart")
@@ -292,6 +292,8 @@ def asked_with_noise(folder, *, is_counting=False, **options):
     else:
         noise = {"batches": 1, "clip": "1", "noise": "8"}
         scene.create(id="noisy", model=spec["model"], data=spec["data"], purpose="care", privacy=noise, budget=0)
+    if has_sent:
+        scene.submit_and_reveal(1, "noisy")
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(scene.ledger, folder, organisation, desk=Workspace(folder), signs=True, **options) as pages:
         visitor = Visitor(pages)
@@ -313,12 +315,13 @@ def test_a_task_with_noise_holds_out_no_share(tmp_path, is_counting):
         assert json.loads((tmp_path / "desk/parts/noisy.json").read_text())["holdout"] == ""
 
 
-def test_a_job_with_noise_that_has_begun_with_a_share_keeps_it(tmp_path):
-    with asked_with_noise(tmp_path) as visitor:
+@pytest.mark.parametrize("has_sent", [True, False])
+def test_a_job_with_noise_keeps_a_saved_share_only_if_it_has_sent_something(tmp_path, has_sent):
+    with asked_with_noise(tmp_path, has_sent=has_sent) as visitor:
         SavedDataOptions(tmp_path / "table", 0.2, ReadingOptions()).keep(visitor.pages.taking.settings.private, "noisy")
 
-        assert "second table" not in visitor.read(NOISY)
-        assert holdout_of_new_job(visitor) == "0.2"
+        assert ("second table" in visitor.read(NOISY)) != has_sent
+        assert holdout_of_new_job(visitor) == ("0.2" if has_sent else None)
 
 
 def test_a_second_table_is_checked_approved_held_out_and_deleted(tmp_path):

@@ -14,7 +14,7 @@ from functools import cache
 from typing import Self
 from zoneinfo import available_timezones
 
-from fabric_fl._util.waivers import SINGLE_RECORD
+from fabric_fl._util.waivers import HOLDOUT_SHARE, SINGLE_RECORD
 from fabric_fl.data.words import PLACEHOLDERS
 
 HIDDEN_ROWS, REPEATED_ROWS, ROWS = "hidden-rows", "repeated-rows", "rows"
@@ -34,8 +34,14 @@ ACCEPT = "accept"
 ALL_SHEETS = "*"
 """Stands for all sheets that have the same columns. Spreadsheets allow this character in no sheet's name."""
 
+LEAKS = {
+    SINGLE_RECORD: "you accept that this result and an earlier one can reveal one person's values",
+    HOLDOUT_SHARE: "you accept that, despite noise, the number of your training records can reveal an outcome",
+}
+"""The leaks that an answer can accept, so that an approved page shows it, each with the meaning of that answer."""
+
 _OF_TABLE = {
-    SINGLE_RECORD: {ACCEPT: "you accept that this result and an earlier one can reveal one person's values"},
+    **{leak: {ACCEPT: meaning} for leak, meaning in LEAKS.items()},
     HIDDEN_ROWS: {"exclude": "hidden rows are excluded", "include": "hidden rows are included"},
     STRUCK_ROWS: {"exclude": "struck-out rows are excluded", "include": "struck-out rows are included"},
     UNEVEN_ROWS: {"correct": "rows with another number of cells are read from the left, as they are"},

@@ -7,8 +7,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, TypeVar
 
-from fabric_fl._util.waivers import SINGLE_RECORD
-from fabric_fl.data.clarifications import ORDER, ROWS, SAME_PATIENTS, UNIT, meanings_of
+from fabric_fl.data.clarifications import ACCEPT, LEAKS, ORDER, ROWS, SAME_PATIENTS, UNIT, meanings_of
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.data.words import folded, without_zeros
 
@@ -119,8 +118,13 @@ class ReadingOptions:
         return {
             key: answer
             for key, answer in self.answers.items()
-            if not key.endswith((ROWS, f":{ORDER}", SINGLE_RECORD)) and _column_of_key(key) != SAME_PATIENTS
+            if not key.endswith((ROWS, f":{ORDER}", *LEAKS)) and _column_of_key(key) != SAME_PATIENTS
         }
+
+    @property
+    def accepted_leaks(self) -> tuple[str, ...]:
+        """Return the names of the leaks that the user's answers accept."""
+        return tuple(leak for leak in LEAKS if self.answers.get(leak) == ACCEPT)
 
     @property
     def meanings_of_answers(self) -> dict[str, str]:

@@ -7,8 +7,16 @@ from __future__ import annotations
 
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.taskgroup import Question
+from fabric_fl.ledger.taskgroup import Question, name_of
 from fl_chaincode.records import Reveal, Task
+
+
+def share_finding(task: Task) -> str:
+    """Return the clause that says what a share would reveal in a task with noise."""
+    return (
+        f"with a share as holdout, the number of records that you publish in {name_of(task)} depends on their values, "
+        "and noise does not cover it"
+    )
 
 
 def leads_to_noise(ledger: FLLedger, task: Task, msp_id: str) -> bool:

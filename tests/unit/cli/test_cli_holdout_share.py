@@ -4,6 +4,7 @@ import pytest
 from click.testing import CliRunner
 
 import fabric_fl as fl
+from fabric_fl.cli.approval import approval
 from fabric_fl.cli.participant import participant
 from fabric_fl.workspace.saved_data_options import SavedDataOptions
 
@@ -44,3 +45,17 @@ def test_a_refused_share_is_not_saved(north, table):
 
     saved = SavedDataOptions.kept(north.private, "noisy")
     assert (saved.data, saved.holdout) == (table, None)
+
+
+def test_an_approval_names_the_obstacle_and_shows_the_answer_that_lets_the_job_go_on(north, table):
+    answer = ("--answer", "holdout-share=accept")
+
+    unanswered = with_share(approval, "ask", north, table, "--by", "Max")
+    answered = with_share(approval, "ask", north, table, "--by", "Max", *answer)
+    with_share(participant, "run", north, table, "--accept-only", "noisy-model", *answer)
+
+    assert "You could not join: with a share as holdout" in unanswered
+    assert "--answer holdout-share=accept" in unanswered
+    assert "You could not join" not in answered
+    assert "You accept that, despite noise" in answered
+    assert north.ledger.status("noisy").finished

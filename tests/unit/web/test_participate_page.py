@@ -15,8 +15,10 @@ from contract.contract_scenario import ORG1, ORG2
 from scenes import RUNNING, SCHEMA, consortium
 from served_pages import ATTRIBUTES, ServedPages
 
+from fabric_fl._util.waivers import how_to_waive
 from fabric_fl.cli.support.saved_data_args import reading_in
 from fabric_fl.data import ReadingOptions
+from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exit_status import recording_exit_status
 from fabric_fl.jobs.lock import job_lock
 from fabric_fl.jobs.supervisor import NEEDS_PERSON, WAITING
@@ -322,6 +324,28 @@ def test_a_job_with_noise_keeps_a_saved_share_only_if_it_has_sent_something(tmp_
 
         assert ("second table" in visitor.read(NOISY)) != has_sent
         assert holdout_of_new_job(visitor) == ("0.2" if has_sent else None)
+
+
+@pytest.mark.parametrize(
+    ("code", "name"), [("FL-PRIVACY-KEYS", "readable-keys"), ("FL-DATA-FORGOTTEN", "forgotten-tasks")]
+)
+def test_one_question_accepts_the_leak_that_has_stopped_a_job_and_no_other(tmp_path, code, name):
+    with asked_with_noise(tmp_path) as visitor:
+        taking = visitor.pages.taking
+        holdout_of_new_job(visitor)
+        before = taking.jobs.desired_job("noisy")
+        with pytest.raises(FabricFLError), job_lock(taking.settings.private, "noisy"):
+            raise FabricFLError("there is a leak", code=code, remedy=f"Accept this with {how_to_waive(name)}.")
+
+        text = visitor.post(f"{NOISY}/accept", leak="holdout-share")
+        assert "Accept this with the button below. Do you" in text
+        assert "--accept-only" not in text
+        assert f'name="leak" value="{name}"' in visitor.page
+        assert taking.jobs.desired_job("noisy") == before
+
+        assert "Your organisation is joining now." in visitor.post(f"{NOISY}/accept", leak=name)
+        after = taking.jobs.desired_job("noisy")
+        assert (list(after.words), after.file) == ([*before.words, "--accept-only", name], before.file)
 
 
 def test_a_second_table_is_checked_approved_held_out_and_deleted(tmp_path):

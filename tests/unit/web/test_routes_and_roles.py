@@ -134,6 +134,7 @@ ROUTES = {
     "POST /tasks/{task}/part": MANAGER,
     "POST /tasks/{task}/part/file": MANAGER,
     "POST /tasks/{task}/part/holdout": MANAGER,
+    "POST /tasks/{task}/part/accept": MANAGER,
     "POST /tasks/{task}/part/end": MANAGER,
     "POST /tasks/{task}/part/refuse": MANAGER,
 }

@@ -193,8 +193,8 @@ def test_an_organisation_joins_only_the_task_of_its_own_call_and_rules(tmp_path)
         ):
             with pytest.raises(fl.FabricFLError, match=said):
                 south.column_statistics(task, data, **options)
-        with pytest.raises(DataError, match=r"me\.column_statistics\('small', data\)"):
-            south.run("small")
+        with pytest.raises(DataError, match=r"me\.column_statistics\('plain', data\)"):
+            south.run("plain")
         assert south.ledger.find_task("new") is None
 
 

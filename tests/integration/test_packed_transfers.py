@@ -30,9 +30,15 @@ def served(tmp_path_factory):
         yield started
 
 
-def beside(served, folder, library):
+@pytest.fixture(scope="module")
+def not_packing(served, tmp_path_factory):
+    """A second store with the same folder, whose Python lacks the library that packs."""
+    folder = tmp_path_factory.mktemp("not_packing")
+    hide = "import sys; sys.modules['backports.zstd'] = sys.modules['compression.zstd'] = None"
+    (folder / "sitecustomize.py").write_text(hide)
     shutil.rmtree(served.blobs)  # Before `consortium init`, only a store that starts empty admits others.
-    return serving(served.network, folder, library)
+    with serving(served.network, folder, folder) as started:
+        yield started
 
 
 @contextmanager
@@ -104,12 +110,12 @@ class Cut(lines.Direction):
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(seed, marks=pytest.mark.release) for seed in range(2, 11))])
-def test_a_download_that_is_cut_ten_times_continues_from_the_earlier_and_the_present_store_in_turns(
-    served, earlier, tmp_path, monkeypatch, seed
+def test_a_download_that_is_cut_ten_times_continues_from_stores_that_pack_and_do_not_in_turns(
+    served, not_packing, tmp_path, monkeypatch, seed
 ):
     served.add(UPDATE)
     own, partial, draw = BlobStore(tmp_path), tmp_path / f".{DIGEST}.partial", random.Random(seed)
-    stores, kept = [(earlier, served)[(seed + turn) % 2] for turn in range(11)], b""
+    stores, kept = [(not_packing, served)[(seed + turn) % 2] for turn in range(11)], b""
     for store in stores[:-1]:
         monkeypatch.setattr(lines, "_PIECE", draw.randrange(500, 1500))
         line = Line()
@@ -156,13 +162,10 @@ def test_on_a_quick_line_only_the_first_part_of_an_upload_is_packed(served, monk
     assert carried_up(served) == pytest.approx(SIZE - 0.56 * 4 * MB, rel=0.03)
 
 
-def test_without_the_library_a_store_does_not_pack(served, tmp_path):
-    hide = "import sys; sys.modules['backports.zstd'] = sys.modules['compression.zstd'] = None"
-    (tmp_path / "sitecustomize.py").write_text(hide)
-    with beside(served, tmp_path, tmp_path) as without:
-        assert carried_down(without, UPDATE) > SIZE
-        assert carried_up(without) > SIZE
-        assert put_packed(without, packing.pack(UPDATE[:MB], 0)) == 422
+def test_without_the_library_a_store_does_not_pack(not_packing):
+    assert carried_down(not_packing, UPDATE) > SIZE
+    assert carried_up(not_packing) > SIZE
+    assert put_packed(not_packing, packing.pack(UPDATE[:MB], 0)) == 422
 
 
 def test_without_the_library_a_job_does_not_pack(served, monkeypatch):

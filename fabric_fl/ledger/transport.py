@@ -154,6 +154,8 @@ class ContractCalls:
     def _call_with_retry(self, call: Callable[..., T], *args: str) -> T:
         """Call the contract, retrying transient gateway errors with backoff. A rejection raises `LedgerRefused`.
 
+        `args` begin with the contract function's name.
+
         A rejection is not raised at once if the gateway reports too few endorsements (`DISAGREEMENT`), because a peer
         may only lag behind. An error that changed nothing, and is not known to be transient or permanent
         (`is_doubtful`), is retried for at most `DOUBTFUL_RETRY_S`.

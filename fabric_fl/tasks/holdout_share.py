@@ -7,8 +7,9 @@ from __future__ import annotations
 
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.sent_updates import has_update
 from fabric_fl.ledger.taskgroup import Question, name_of
-from fl_chaincode.records import Reveal, Task
+from fl_chaincode.records import Task
 
 
 def share_finding(task: Task) -> str:
@@ -29,8 +30,4 @@ def leads_to_noise(ledger: FLLedger, task: Task, msp_id: str) -> bool:
 def has_sent(ledger: FLLedger, task: Task | str, msp_id: str) -> bool:
     """Return whether the ledger has an update of the organisation in a task, or in its initial counts."""
     question = Question.of(ledger, task)
-    return any(
-        any(ledger.records(Reveal, {"task": each.id, "participant": msp_id}, page_size=1))
-        for each in (question.counts, question.task)
-        if each is not None
-    )
+    return any(has_update(ledger, each.id, msp_id) for each in (question.counts, question.task) if each is not None)

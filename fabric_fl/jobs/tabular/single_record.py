@@ -14,7 +14,10 @@ if TYPE_CHECKING:
 
 
 def is_checked(task: Task) -> bool:
-    """Return whether a task is checked. In one from `task next`, several organisations have new patients."""
+    """Return whether a job checks that the task reveals no single record.
+
+    A task from `task next` is exempt, because it waits until several organisations have new patients.
+    """
     return task.series is None and not follows_result(task)
 
 

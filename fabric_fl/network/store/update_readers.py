@@ -58,7 +58,7 @@ def _read_origin(file: Path, size: int, _changed: int) -> PlainUpdate | None:
 class _TaskMembers:
     trainers: frozenset[str]
     validators: frozenset[str]
-    """Those of `round`, and those of the task's newest round."""
+    """The validators of `round` and of the task's newest round."""
     round: int
     asked_at: float
 
@@ -84,7 +84,7 @@ class UpdateReaders:
         self._askers = ThreadPoolExecutor(2, "tasks")  # A silent peer must not hold up the threads that read files.
 
     async def admits(self, update: PlainUpdate, msp_ids: set[str]) -> bool | None:
-        """Return whether one of these organisations may fetch an update; None if the ledger has never said.
+        """Return whether one of these organisations may fetch an update; None if the task's members are unknown.
 
         While the ledger does not answer, its last answer about the task stays in force.
         """

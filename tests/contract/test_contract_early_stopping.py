@@ -66,6 +66,28 @@ def test_only_a_versioned_stop_rule_reads_the_metrics_extra_digits(version, best
     assert scenario.head()["best_j"] == best
 
 
+@pytest.mark.parametrize(
+    ("version", "losses", "last"),
+    [
+        (2, [None] * 8, 3),
+        (3, [None] * 8, 8),
+        (2, [50, None, 60, None, None, 70, 70, 70], 4),
+        (3, [50, None, 60, None, None, 70, 70, 70], 7),
+        (3, [50, 60, 70, 70, 70, 70, 70, 70], 4),
+        (3, [None, None, None, 50, None, 40, 60, None], 8),
+    ],
+)
+def test_from_version_3_on_only_measured_models_use_up_the_patience(version, losses, last, monkeypatch):
+    scenario = Scenario()
+    measured = {number: {} if loss is None else {"loss": loss} for number, loss in enumerate([None, *losses])}
+    monkeypatch.setattr(scenario, "metrics_of", lambda _who, number: measured[number])
+    scenario.create(rounds=8, stop=PATIENCE | {"v": version})
+    while scenario.head()["status"] == "running":
+        play(scenario, scenario.head()["round"], 0)
+
+    assert scenario.head()["j"] == last
+
+
 def test_a_target_reached_in_a_separate_settlement_ends_the_task_after_the_current_round():
     scenario = Scenario()
     scenario.create(rounds=9, stop=TARGET)

@@ -15,7 +15,12 @@ from fl_chaincode.reference import describe
 
 RELEASED = Path(__file__).with_name("accepted_tasks.txt")
 RELEASED_LEVEL = 3
-NEW = [{"aggregation": OWN_RULE}, {"aggregation": OWN_RULE | {"reports": ["steps"]}, "sending": "sealed"}]
+NEW = [
+    {"aggregation": OWN_RULE},
+    {"aggregation": OWN_RULE | {"reports": ["steps"]}, "sending": "sealed"},
+    {"stop": {"metric": "loss", "direction": "min", "patience": 2, "v": 3}},
+    {"unit": "column"},
+]
 """Fields of tasks that together use everything that is not in that list."""
 
 

@@ -5,7 +5,7 @@ model's round is *settled*, that is, scored and paid. Models are judged in order
 
 - `target`: the model's metric is at least as good as the target.
 - `patience`: this many models in a row have not beaten the best one, or only by less than `min_delta`. A model without
-  a metric does not beat it.
+  a metric is not counted. Before version 3 of the rule, it counted as one that does not beat the best.
 
 If `Task.stop.v` is set, very small and very large metrics are compared by their significant digits (metric_digits.py).
 
@@ -14,7 +14,7 @@ The task then finishes with that commit. If a separate rounds:Settle stops it, i
 So the last model need not be the best. The task's `Head` names the best (`best_j`) and the last judged (`counted`).
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
 from fl_chaincode.records import RUNNING, Head, Model, Settlement, StopSpec, Task
@@ -45,8 +45,25 @@ def advance(state: KeyReader, task: Task, head: Head, settlements: Sequence[Sett
             # `head.best` holds only millionths, so the best model's digits are read from its settlement, if it exists.
             best = head.best_j and (fresh.get(head.best_j) or _stored_settlement(state, head, head.best_j))
             exact = value_of(settled.metrics, metric), value_of(best.metrics, metric) if best else None
-        head = judge(task.stop, head, j, settled.metrics.get(metric), exact)
+        unmeasured = _unmeasured_since_best(state, task.stop, head, settled, fresh)
+        head = judge(task.stop, head, j, settled.metrics.get(metric), exact, unmeasured)
     return head
+
+
+def _unmeasured_since_best(
+    state: KeyReader, rule: StopSpec, head: Head, settled: Settlement, fresh: Mapping[int, Settlement]
+) -> int:
+    """Return how many models after the best one, up to that of `settled`, do not use up the rule's patience.
+
+    Earlier settlements are read only if the answer can end the task.
+    """
+    since_best = range((head.best_j or 0) + 1, settled.j + 1)
+    if (rule.v or 1) < 3 or rule.patience is None or len(since_best) < rule.patience or head.stopped is not None:
+        return 0
+    if rule.metric not in settled.metrics:  # The models before this one have not used up the patience either.
+        return len(since_best)
+    earlier = (fresh.get(j) or _stored_settlement(state, head, j) for j in since_best[:-1])
+    return sum(each is None or rule.metric not in each.metrics for each in earlier)
 
 
 def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | None:
@@ -56,7 +73,12 @@ def _stored_settlement(state: KeyReader, head: Head, j: int) -> Settlement | Non
 
 
 def judge(
-    rule: StopSpec, head: Head, j: int, value: int | None, exact: tuple[int | None, int | None] | None = None
+    rule: StopSpec,
+    head: Head,
+    j: int,
+    value: int | None,
+    exact: tuple[int | None, int | None] | None = None,
+    unmeasured: int = 0,
 ) -> Head:
     """Apply early stopping to a task's j-th model; return the task's `Head` with the best model and any reason to stop.
 
@@ -67,6 +89,7 @@ def judge(
         value: The model's metric in millionths; None if no validator revealed it.
         exact: The model's metric and the best metric before it, at the higher precision of `metric_digits.value_of`.
             By default, `value` and `head.best` are compared.
+        unmeasured: How many of the models after the best one do not use up the patience.
     """
     # Either way, both numbers are in the unit of `value_of`, in which one millionth is `MILLIONTH`.
     own, best = exact or (None if each is None else each * MILLIONTH for each in (value, head.best))
@@ -75,7 +98,7 @@ def judge(
     reason = None
     if own is not None and _has_reached_target(rule, own):
         reason = TARGET
-    elif rule.patience is not None and j - (head.best_j or 0) >= rule.patience:
+    elif rule.patience is not None and j - (head.best_j or 0) - unmeasured >= rule.patience:
         reason = PATIENCE
     if head.status == RUNNING and head.stopped is None:
         head = replace(head, stopped=reason)

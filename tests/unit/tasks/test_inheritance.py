@@ -67,6 +67,7 @@ DECISIONS = {
         is_described=True,
     ),
     "data": Decision(DataSpec(schema_of(loads(SCHEMA, "schema", ValueError))).to_text(), BOTH, is_described=True),
+    "unit": Decision("column", BOTH, is_described=False),
     "start": Decision("joined", BOTH, is_described=False),
     "masking": Decision({"groups": 1}, BOTH, is_described=True),
     "metrics": Decision(["accuracy"], BOTH, is_described=False),

@@ -25,6 +25,7 @@ from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
+from fabric_fl.tasks.named_settings import with_named_settings
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
@@ -116,7 +117,7 @@ def draft_from_form(
     spec |= {
         "trainers": list(trainers),
         "validators": list(validators),
-        "training": _training_settings(values, like.get("training", {})),
+        "training": _training_settings(values, like),
         "server": like.get("server", {"step": "fedavg"})
         | {"learning_rate": _normalise_decimal(values.get("server_learning_rate", "1"))},
         "aggregation": {
@@ -216,15 +217,21 @@ def _guard_choice(task: Mapping[str, Any]) -> str:
     return "" if is_guard_default(task) and all(task["guard"]["first"]) else "on"
 
 
-def _training_settings(values: Mapping[str, str], original: Mapping[str, Any]) -> dict[str, Any]:
+def _training_settings(values: Mapping[str, str], like: dict[str, Any]) -> dict[str, Any]:
     """Return the `training` settings from the new-task form.
 
-    A copied task keeps the settings that the form does not show, unless its optimizer is changed.
+    A copied task keeps the settings that the form does not show, unless its optimizer is changed. A changed setting
+    counts as named.
     """
     shown = _nested_settings_from_form(
         TrainingSpec, [field.name for field in fields(TrainingSpec) if is_required(field)], values
     )
-    return {**original, **shown} if shown["optimizer"] == original.get("optimizer") else shown
+    original = like.get("training", {})
+    training = {**original, **shown} if shown["optimizer"] == original.get("optimizer") else shown
+    if not like:
+        return training
+    written = [*original.get("named", ()), *(name for name in shown if shown[name] != original[name])]
+    return with_named_settings(like | {"training": training}, training.keys() & written, None)
 
 
 def _weight_cap(rule: str, like: Mapping[str, Any]) -> dict[str, int]:

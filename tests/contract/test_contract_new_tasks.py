@@ -12,6 +12,7 @@ from contract_scenario import OWN_RULE, Scenario
 
 from fl_chaincode.levels import signed_level
 from fl_chaincode.reference import describe
+from fl_chaincode.specification import NAMEABLE
 
 RELEASED = Path(__file__).with_name("accepted_tasks.txt")
 RELEASED_LEVEL = 3
@@ -20,6 +21,7 @@ NEW = [
     {"aggregation": OWN_RULE | {"reports": ["steps"]}, "sending": "sealed"},
     {"stop": {"metric": "loss", "direction": "min", "patience": 2, "v": 3}},
     {"unit": "column"},
+    {"training": {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16, "named": [*NAMEABLE]}},
 ]
 """Fields of tasks that together use everything that is not in that list."""
 
@@ -51,7 +53,7 @@ def uses(fields, path, keyword, value):
         if not isinstance(fields, dict) or name not in fields:
             return False
         fields = fields[name]
-    return fields == value or keyword not in ("enum", "const")
+    return fields == value or (isinstance(fields, list) and value in fields) or keyword not in ("enum", "const")
 
 
 def test_everything_new_in_a_task_has_an_example():

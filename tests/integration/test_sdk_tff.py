@@ -73,7 +73,7 @@ def test_a_compiled_model_brings_its_loss_optimizer_and_metrics(tf):
 
     assert (task["model"]["loss"], task["metrics"]) == ("mean_squared_error", ["mae"])
     expected = {"optimizer": "adam", "learning_rate": "0.003", "beta_1": "0.8", "epochs": 2, "batch_size": 16}
-    assert task["training"] == expected
+    assert task["training"] == expected | {"named": ["beta_1", "learning_rate", "optimizer"]}
 
 
 def test_optimizers_become_the_settings_of_the_task(tf, tff):
@@ -89,7 +89,8 @@ def test_optimizers_become_the_settings_of_the_task(tf, tff):
         (lambda: tf.keras.optimizers.SGD(0.1, 0.9), {"optimizer": "sgdm", "learning_rate": "0.1"}),
         (tf.keras.optimizers.legacy.RMSprop(0.01), {"optimizer": "rmsprop", "learning_rate": "0.01"}),
     ):
-        assert drafted(loss=LOSS, client_optimizer=given).spec["training"] == expected | {"epochs": 1, "batch_size": 16}
+        training = drafted(loss=LOSS, client_optimizer=given).spec["training"]
+        assert training == expected | {"epochs": 1, "batch_size": 16, "named": sorted(expected)}
     server = drafted(loss=LOSS, server_optimizer=optimizers.build_sgdm(0.5, 0.8)).spec["server"]
     assert server == {"step": "fedavgm", "learning_rate": "0.5", "momentum": "0.8"}
 

@@ -321,7 +321,7 @@ def test_pytorchs_losses_and_optimizers_become_the_fields_of_a_task():
 
     assert task["model"]["loss"] == LOSS
     expected = {"optimizer": "adam", "learning_rate": "0.01", "beta_1": "0.5", "epsilon": "0.00000001"}
-    assert task["training"] == expected | {"epochs": 1, "batch_size": 16}
+    assert task["training"] == expected | {"epochs": 1, "batch_size": 16, "named": sorted(expected)}
     assert drafted(client_optimizer=torch.optim.SGD(net.parameters(), 0.1))["training"]["optimizer"] == "sgd"
     for fields, says in (
         ({"loss": nn.CrossEntropyLoss(torch.ones(2))}, "weight"),

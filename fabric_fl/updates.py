@@ -12,6 +12,7 @@ from fabric_fl.aggregation import UpdateInput
 from fabric_fl.aggregation.statistic_scales import StatisticScales
 from fabric_fl.aggregation.tensors import Array, plain_names
 from fabric_fl.aggregation.values import open_values
+from fabric_fl.aggregation.wide import WideTensors
 from fabric_fl.blobs import BlobMissingError, BlobReader, BlobRefusedError, BlobUnavailableError
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.own_code.updates import Sender
@@ -76,12 +77,13 @@ class CommittedUpdates:
                 reveal.digest, reveal.size, round_.models.sources([msp_id, *round_.record.attested_by])
             )
             layout = round_.models.layout(number)
-        flat, steps = np.empty(layout.size, np.float32), np.empty(min(_SLICE, layout.size), np.int32)
-        with open_values(UpdateInput(msp_id, path, reveal.digest, reveal.size, reveal.num_examples), layout) as values:
-            for start in range(0, layout.size, _SLICE):
-                part = steps[: layout.size - start]
-                values.read(part)
-                flat[start : start + part.size] = -part * 2.0**-task.quantisation.f  # A file has old minus new.
+        flat, wide = np.empty(layout.size, np.float32), WideTensors(task.quantisation.wide, layout)
+        with open_values(UpdateInput(msp_id, path, reveal.digest, reveal.size, reveal.num_examples), wide) as values:
+            for first in range(0, layout.size, _SLICE):
+                for start, length in wide.runs(first, min(_SLICE, layout.size - first)):
+                    part = np.empty(length, wide.dtype_at(start))
+                    values.read(part)
+                    flat[start : start + length] = -part * 2.0**-task.quantisation.f  # A file has old minus new.
         StatisticScales.of(task.quantisation, layout).restore(flat)
         spans = zip(layout.offsets, layout.offsets[1:], layout.shapes, strict=False)
         arrays = (flat[first:stop].reshape(shape) for first, stop, shape in spans)

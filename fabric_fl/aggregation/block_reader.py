@@ -15,12 +15,13 @@ from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.inputs import RoundInputs, UpdateInput
 from fabric_fl.aggregation.masking.sums import masked_group
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.quantisation import Int32, Int64
+from fabric_fl.aggregation.quantisation import Quantised, Sums
 from fabric_fl.aggregation.robust import Rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.streams import StartStream, UpdateStream
 from fabric_fl.aggregation.values import ValueReader
-from fabric_fl.aggregation.weighted_sum import Adder
+from fabric_fl.aggregation.weighted_sum import Adder, combined
+from fabric_fl.aggregation.wide import WideTensors, bound_of
 from fl_chaincode.specification import GROUP_INCOMPLETE, MASK_SUM_INVALID
 
 BLOCK = 1 << 17
@@ -51,7 +52,9 @@ class UpdatePass:
 
     Attributes:
         layout: Names and shapes of the model's tensors.
-        blocks: Offset and length of each block, in elements.
+        bound: The task's largest magnitude of a value that is not wide.
+        wide: The model's wide tensors.
+        blocks: Offset and length of each block, in elements. A block is wide either wholly or not at all.
         threads: Number of threads. That many blocks are in progress at once, each in a buffer (see `buffer_index`).
         rows: The participants behind each term of the round's sum: a single participant, or a whole group in a masked
             round.
@@ -63,13 +66,14 @@ class UpdatePass:
         updates = [update for row in rows for update in row]
         self.rows = tuple(tuple(update.participant for update in row) for row in rows)
         self.num_examples = tuple(sum(update.num_examples for update in row) for row in rows)
-        self._bound = inputs.bound
+        self.bound = inputs.bound
         admissible = (update.num_examples for update in updates if 1 <= update.num_examples <= inputs.max_examples)
         quantisation.check_capacity(sum(admissible), inputs.bound)  # Updates with any other count are rejected.
         self.step = server_step(inputs.server)
         with ExitStack() as stack:
             self.start = stack.enter_context(closing(StartStream(inputs)))
             self.layout = self.start.layout
+            self.wide = WideTensors(inputs.wide, self.layout)
             if self.start.slots and self.start.slots != tuple(sorted(self.step.slots)):
                 slots = f"{', '.join(self.start.slots)}, the task's server step needs {', '.join(self.step.slots)}"
                 raise AggregationError(f"the state holds {slots}", code="FL-AGGREGATE-STEP")
@@ -77,27 +81,40 @@ class UpdatePass:
             self._streams = [
                 stack.enter_context(closing(UpdateStream(update, inputs, self.layout))) for update in updates
             ]
-            self._readers = [ValueReader(stream.read, inputs.bits, self.layout) for stream in self._streams]
+            self._readers = [ValueReader(stream.read, inputs.bits, self.wide) for stream in self._streams]
             self._open = stack.pop_all()
         # Whether all updates are valid in the blocks checked so far. Once False, it stays False.
         self._usable = True
         size = self.layout.size
         self.threads = min(pipeline.cores(), MAX_THREADS) if size > SMALL_BLOCK else 1
         max_length = SMALL_BLOCK if size < FEW_BLOCKS * BLOCK else BLOCK
-        self.blocks = _blocks(size, min(max_length, max(MIN_BLOCK, BUFFER // len(updates))), self.threads)
-        longest = self.blocks[0][1]
-        self._read = np.empty((self.threads, len(updates), longest), np.int32)  # each update's values as stored
+        even = _blocks(size, min(max_length, max(MIN_BLOCK, BUFFER // len(updates))), self.threads)
+        self.blocks = [run for block in even for run in self.wide.runs(*block)]
+        self._read = self._buffers(len(updates))  # each update's values as stored
         shifts = (reader.shifts for reader in self._readers)
         self._groups = [
-            masked_group([update.num_examples for update in row], [next(shifts) for _ in row], self.layout, self._bound)
+            masked_group([update.num_examples for update in row], [next(shifts) for _ in row], self.layout, self.bound)
             for row in (rows if inputs.groups else ())
         ]
         # The terms of the sum: each group's mean in a masked round, and otherwise the updates themselves.
-        self._q = np.empty((self.threads, len(rows), longest), np.int32) if self._groups else self._read
+        self._q = self._buffers(len(rows)) if self._groups else self._read
+        self._values: list[Quantised] = [np.empty(0, np.int32)] * self.threads
         self._mismasked: set[int] = set()  # the groups with an impossible sum, as indices into `rows`
-        self._totals = np.empty((self.threads, longest), np.int64)
+        self._totals = np.empty((self.threads, even[0][1]), np.int64)
         self._largest = [0] * self.threads
         self._adders = [Adder(len(rows)) for _ in range(self.threads)]
+
+    def _buffers(self, count: int) -> dict[type, Quantised]:
+        """Return arrays `[threads, count, elements]` for the longest block of each type of values."""
+        longest: dict[type, int] = {}
+        for start, length in self.blocks:
+            dtype = self.wide.dtype_at(start)
+            longest[dtype] = max(length, longest.get(dtype, 0))
+        return {dtype: np.empty((self.threads, count, length), dtype) for dtype, length in longest.items()}
+
+    def _block_in(self, buffers: dict[type, Quantised], number: int) -> Quantised:
+        start, length = self.blocks[number]
+        return buffers[self.wide.dtype_at(start)][self.buffer_index(number), :, :length]
 
     def __enter__(self) -> Self:
         return self
@@ -114,25 +131,24 @@ class UpdatePass:
         """
         return number % self.threads
 
-    def block_values(self, number: int) -> Int32:
+    def block_values(self, number: int) -> Quantised:
         """Return the quantised values in slice `number` of the model's parameters, shaped `[rows, elements]`.
 
-        There is one row for each update or, in a masked round, for each masking group.
+        There is one row for each update or, in a masked round, for each masking group. The array is int64 only if a
+        wide value exceeds the ordinary bound.
         """
-        return self._q[self.buffer_index(number), :, : self.blocks[number][1]]
+        return self._values[self.buffer_index(number)]
 
-    def block_sum(self, number: int) -> Int64:
-        """Return the buffer into which `sum_block` writes the updates' sum for slice `number` of the parameters."""
-        return self._totals[self.buffer_index(number), : self.blocks[number][1]]
-
-    def sum_block(self, rule: Rule, number: int) -> None:
-        """Sum the updates over slice `number` of the model's parameters, weighted or trimmed as `rule` requires."""
-        total, q = self.block_sum(number), self.block_values(number)
+    def sum_block(self, rule: Rule, number: int) -> Sums:
+        """Return the updates' sum over slice `number` of the parameters, weighted or trimmed as `rule` requires."""
+        q, buffer = self.block_values(number), self.buffer_index(number)
         if rule.trim is not None:
-            total[:] = rule.trim.total(q)
-        else:
-            buffer = self.buffer_index(number)
-            self._adders[buffer].add(q, rule.weights(self.num_examples), total, self._largest[buffer])
+            return rule.trim.total(q)
+        if q.dtype == np.int64:
+            return combined(rule.weights(self.num_examples), q)
+        total = self._totals[buffer, : q.shape[1]]
+        self._adders[buffer].add(q, rule.weights(self.num_examples), total, self._largest[buffer])
+        return total
 
     def run(self, *steps: Step) -> dict[str, str]:
         """Read and check all updates slice by slice, and run `steps` on each slice while every update is valid.
@@ -181,7 +197,7 @@ class UpdatePass:
     def _read_step(self, index: int, reader: ValueReader) -> Step:
 
         def read(number: int) -> None:
-            reader.read(self._read[self.buffer_index(number), index, : self.blocks[number][1]])
+            reader.read(self._block_in(self._read, number)[index])
 
         return Step(read)
 
@@ -191,12 +207,12 @@ class UpdatePass:
         Summing the members' masked updates cancels their masks, so a group with a missing or rejected update is
         skipped. A group whose sum honest members could not have produced is marked as invalid.
         """
-        buffer, (start, length), first = self.buffer_index(number), self.blocks[number], 0
+        start, first = self.blocks[number][0], 0
         for index, (group, row) in enumerate(zip(self._groups, self.rows, strict=True)):
             members = slice(first, first + len(row))
             first += len(row)
             is_complete = all(stream.usable for stream in self._streams[members])
-            masked, mean = self._read[buffer, members, :length], self._q[buffer, index, :length]
+            masked, mean = self._block_in(self._read, number)[members], self._block_in(self._q, number)[index]
             if is_complete and not group.mean(masked, mean, start):
                 self._mismasked.add(index)
                 self._usable = False
@@ -209,9 +225,11 @@ class UpdatePass:
         """
         if self._groups:
             self._unmask(number)
-        q = self.block_values(number)
-        self._largest[self.buffer_index(number)] = largest = quantisation.max_magnitude(q)
-        if largest > self._bound and not self._groups:
+        q, buffer = self._block_in(self._q, number), self.buffer_index(number)
+        self._largest[buffer] = largest = quantisation.max_magnitude(q)
+        # Most wide values are small. Within the ordinary bound, their sums fit int64, which is far faster.
+        self._values[buffer] = q.astype(np.int32, copy=False) if largest <= self.bound else q
+        if largest > bound_of(q, self.bound) and not self._groups:
             for stream, values in zip(self._streams, q, strict=True):
                 stream.check(values)
         if not all(stream.usable for stream in self._streams):

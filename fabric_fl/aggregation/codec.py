@@ -8,7 +8,7 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from math import prod
 from types import MappingProxyType
 from typing import Any, TypeVar
@@ -17,9 +17,13 @@ import numpy as np
 
 from fabric_fl.aggregation.errors import HEADER, SIZE, BlobError
 from fabric_fl.aggregation.header import ITEM_SIZE, Header, decode_header, header_length
+from fabric_fl.aggregation.quantisation import Int64
 from fabric_fl.aggregation.tensors import Array, Layout, Tensors
+from fabric_fl.aggregation.wide import Wide, WideTensors
 
 SCHEMA = "1"
+WIDE_SCHEMA = "2"
+"""The schema of an update, plain or masked, that has wide values."""
 _SLOT = re.compile(r"[a-z]{1,8}")
 _SHIFT = re.compile(r"0|[1-9][0-9]?")
 ANY_SALT = "0" * 64
@@ -100,11 +104,13 @@ class UpdateHeader:
 class UpdateBlob:
     """A participant's quantised update: kept in blob stores, never written to the ledger.
 
-    Its tensors are int32 in the model's layout or, with 8 bits, as `stored_layout` describes them.
+    Its tensors are int32 in the model's layout or, with 8 bits, as `stored_layout` describes them. The values of the
+    model's wide tensors are not among them, but in the flat array `wide`.
     """
 
     header: UpdateHeader
     tensors: Tensors
+    wide: Int64 | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         _require_stored_form(self.header, self.tensors, narrow=8)
@@ -116,12 +122,13 @@ class MaskedBlob:
 
     Without the rest of its group it reveals nothing about the update, so anyone may read it. `shift` is the number of
     bits by which the values are scaled down. Its tensors are int32 in the model's layout or, with 16 bits, as
-    `stored_layout` describes them, and then `shift` is 0.
+    `stored_layout` describes them, and then `shift` is 0. `wide` is as in `UpdateBlob`.
     """
 
     header: UpdateHeader
     shift: int
     tensors: Tensors
+    wide: Int64 | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         _require_stored_form(self.header, self.tensors, narrow=16)
@@ -217,15 +224,17 @@ def _narrow_layout(bits: int, tensors: int, size: int) -> Layout:
     return Layout(("000:shifts", "001:values"), ((tensors,), (size,)))
 
 
-def update_header(header: UpdateHeader, layout: Layout) -> Header:
+def update_header(header: UpdateHeader, layout: Layout, wide: Wide = None) -> Header:
     """Return the canonical file header of an update with this metadata, to a model with this layout."""
-    return _stored_header(header, stored_layout(layout, header.bits))
+    tensors = WideTensors(wide, layout)
+    return _stored_header(header, stored_layout(tensors.others, header.bits), tensors.size)
 
 
-def _stored_header(header: UpdateHeader, stored: Layout, shift: int | None = None) -> Header:
-    """Return the file header of an update, given the tensors in its file. Only a masked update has a `shift`."""
+def _stored_header(header: UpdateHeader, stored: Layout, wide: int, shift: int | None = None) -> Header:
+    """Return the file header of an update with these tensors and so many wide values. A masked one has a `shift`."""
     metadata = header.metadata() | ({} if shift is None else {"kind": "masked", "shift": str(shift)})
-    return Header(f"I{header.bits}", tuple(zip(stored.names, stored.shapes, strict=True)), metadata)
+    metadata |= {"schema": WIDE_SCHEMA} if wide else {}
+    return Header(f"I{header.bits}", tuple(zip(stored.names, stored.shapes, strict=True)), metadata, wide)
 
 
 def bits_in_header(encoded: bytes) -> int:
@@ -242,12 +251,13 @@ def with_any_salt(encoded: bytes) -> bytes:
     return _SALT.sub(f'"salt":"{ANY_SALT}"'.encode(), encoded, count=1)
 
 
-def masked_header(header: UpdateHeader, shift: int, layout: Layout) -> Header:
+def masked_header(header: UpdateHeader, shift: int, layout: Layout, wide: Wide = None) -> Header:
     """Return the canonical safetensors header of an update that is masked for secure aggregation.
 
     `shift` is the number of bits by which its values were scaled down, and `layout` is that of the model.
     """
-    return _stored_header(header, stored_layout(layout, header.bits), shift)
+    tensors = WideTensors(wide, layout)
+    return _stored_header(header, stored_layout(tensors.others, header.bits), tensors.size, shift)
 
 
 def masked_update_header(header: UpdateHeader, layout: Layout) -> Header:
@@ -268,17 +278,21 @@ def model_size(layout: Layout) -> int:
 
 def chunks(blob: Blob) -> Iterator[bytes | memoryview]:
     """Yield the blob's canonical bytes without copying: the header, then one tensor at a time."""
+    wide = None
     if isinstance(blob, StateBlob):
         header = state_header(blob.layout, tuple(blob.slots))
         arrays = [array for tensors in blob.slots.values() for array in tensors.arrays()]
     elif isinstance(blob, ModelBlob):
         header, arrays = model_header(blob.tensors.layout), blob.tensors.arrays()
-    elif isinstance(blob, MaskedBlob):
-        header, arrays = _stored_header(blob.header, blob.tensors.layout, blob.shift), blob.tensors.arrays()
+    elif isinstance(blob, MaskedUpdateBlob):
+        header, arrays = masked_update_header(blob.header, blob.tensors.layout), blob.tensors.arrays()
     else:
-        make = _stored_header if isinstance(blob, UpdateBlob) else masked_update_header
-        header, arrays = make(blob.header, blob.tensors.layout), blob.tensors.arrays()
+        wide, shift = blob.wide, blob.shift if isinstance(blob, MaskedBlob) else None
+        header = _stored_header(blob.header, blob.tensors.layout, 0 if wide is None else wide.size, shift)
+        arrays = blob.tensors.arrays()
     yield header.encode()
+    if wide is not None:
+        yield wide.astype(DTYPES["I64"], copy=False).view(np.uint8).data
     for array in arrays:
         yield array.astype(DTYPES[header.dtype], copy=False).reshape(-1).view(np.uint8).data
 
@@ -303,12 +317,13 @@ def decode(data: bytes | memoryview) -> Blob:
     header = decode_header(bytes(data[8 : 8 + length]))
     if 8 + length + header.data_size != len(data):
         raise BlobError(f"{len(data)} bytes, where header and tensors need {8 + length + header.data_size}", code=SIZE)
-    parts, start = {}, 8 + length
+    wide = np.frombuffer(data, DTYPES["I64"], header.wide, 8 + length) if header.wide else None
+    parts, start = {}, 8 + length + 8 * header.wide
     for name, shape in header.entries:
         count = prod(shape)
         parts[name] = np.frombuffer(data, DTYPES[header.dtype], count, start).reshape(shape)
         start += count * ITEM_SIZE[header.dtype]
-    return _build_blob(header, parts)
+    return _build_blob(header, parts, wide)
 
 
 def decode_model(data: bytes | memoryview) -> ModelBlob:
@@ -356,12 +371,12 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
         if kind == "model":
             expected = model_header(layout)
         elif kind == "update":
-            expected = _stored_header(UpdateHeader.from_metadata(header.metadata), layout)
+            expected = _stored_header(_parse_update_metadata(header), layout, header.wide)
         elif kind == "masked":
             facts, shift = _parse_masked_metadata(header)
-            expected = _stored_header(facts, layout, shift)
+            expected = _stored_header(facts, layout, header.wide, shift)
         elif kind == "masked-update":
-            expected = masked_update_header(_parse_shares_metadata(header), layout)
+            expected = masked_update_header(_parse_update_metadata(header), layout)
         else:
             raise BlobError(f"a blob of the kind {str(kind)[:40]!r} is unknown here", code=HEADER)
     if header.dtype != expected.dtype:
@@ -371,7 +386,7 @@ def read_layout(header: Header) -> tuple[Layout, tuple[str, ...]]:
     return layout, slots
 
 
-def _build_blob(header: Header, parts: dict[str, Array]) -> Blob:
+def _build_blob(header: Header, parts: dict[str, Array], wide: Int64 | None) -> Blob:
     """Wrap decoded arrays in the blob class (model, state or update) that the header's `kind` names."""
     layout, slots = read_layout(header)
     if slots:
@@ -381,23 +396,24 @@ def _build_blob(header: Header, parts: dict[str, Array]) -> Blob:
     if header.metadata["kind"] == "model":
         return ModelBlob(Tensors(parts))
     if header.metadata["kind"] == "masked":
-        return MaskedBlob(*_parse_masked_metadata(header), Tensors(parts))
+        return MaskedBlob(*_parse_masked_metadata(header), Tensors(parts), wide)
     if header.metadata["kind"] == "masked-update":
-        return MaskedUpdateBlob(_parse_shares_metadata(header), Tensors(parts))
-    return UpdateBlob(UpdateHeader.from_metadata(header.metadata), Tensors(parts))
+        return MaskedUpdateBlob(_parse_update_metadata(header), Tensors(parts))
+    return UpdateBlob(_parse_update_metadata(header), Tensors(parts), wide)
 
 
 def _parse_masked_metadata(header: Header) -> tuple[UpdateHeader, int]:
     """Return the `UpdateHeader` in a masked update's file header, and the bits by which its values are scaled down."""
-    metadata = {**header.metadata, "kind": "update"}
+    metadata = dict(header.metadata)
     shift = metadata.pop("shift", "")
     if not _SHIFT.fullmatch(shift):
         raise BlobError("a masked update states its shift, 0 to 99", code=HEADER)
-    return UpdateHeader.from_metadata(metadata), int(shift)
+    return _parse_update_metadata(replace(header, metadata=metadata)), int(shift)
 
 
-def _parse_shares_metadata(header: Header) -> UpdateHeader:
-    return UpdateHeader.from_metadata({**header.metadata, "kind": "update"})
+def _parse_update_metadata(header: Header) -> UpdateHeader:
+    """Return the facts in the file header of any update. `read_layout` checks its kind and its schema."""
+    return UpdateHeader.from_metadata({**header.metadata, "kind": "update", "schema": SCHEMA})
 
 
 def _require_blob_type(blob: Blob, kind: type[_B]) -> _B:

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-import numpy as np
-
 from fabric_fl.aggregation.block_reader import UpdatePass
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.inputs import RoundInputs, UpdateInput
-from fabric_fl.aggregation.quantisation import Int32, Int64
+from fabric_fl.aggregation.quantisation import Sums
+from fabric_fl.aggregation.weighted_sum import combined
 from fl_chaincode.specification import FACTOR_UNIT, MAX_FACTOR_SUM, NO_REPORT
 
 
@@ -51,20 +50,15 @@ class FactorSum:
         self._reading, self._statistics = reading, RunningStatistics(inputs, reading)
         self._factors = [output.factors.get(sender, 0) for (sender,) in reading.rows]
 
-    def total(self, number: int, without: int | None = None) -> Int64:
+    def total(self, number: int, without: int | None = None) -> Sums:
         """Return the sum over the block with this number. The update at the position `without` counts as zero."""
         factors = list(self._factors)
         examples = [count if factor else 0 for count, factor in zip(self._reading.num_examples, factors, strict=True)]
         if without is not None:
             factors[without] = examples[without] = 0
         q = self._reading.block_values(number)
-        total = _combined(factors, q)
+        total = combined(factors, q)
         shares = [count * FACTOR_UNIT // (sum(examples) or 1) for count in examples]
         for part in self._statistics.within(number):
-            total[part] = _combined(shares, q[:, part])
+            total[part] = combined(shares, q[:, part])
         return total
-
-
-def _combined(factors: Sequence[int], q: Int32) -> Int64:
-    total: Int64 = np.einsum("i,ij->j", np.array(factors, np.int64), q)
-    return total

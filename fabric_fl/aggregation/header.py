@@ -1,10 +1,10 @@
 """Encode and parse the canonical safetensors header, so that equal content always has the same digest.
 
 A file is the header's length (8 bytes, little-endian), the header, and the tensors' bytes one after the other. The
-header is JSON with sorted keys and no spaces, padded with spaces to a multiple of 8; every tensor has the same dtype,
-offsets follow from the order of names, and `__metadata__` says what kind of blob it is. Any safetensors library reads
-such a file. This module writes it itself, because a library may order and pad differently, which would change the
-digest.
+header is JSON with sorted keys and no spaces, padded with spaces to a multiple of 8; every tensor but `WIDE` has the
+same dtype, offsets follow from the order of names, and `__metadata__` says what kind of blob it is. Any safetensors
+library reads such a file. This module writes it itself, because a library may order and pad differently, which would
+change the digest.
 
 References:
     https://huggingface.co/docs/safetensors (format)
@@ -28,6 +28,9 @@ HEADER_LIMIT = 100_000_000
 MAX_RANK = 16
 """Maximum number of axes. It is checked first, because multiplying thousands of hostile axis lengths is slow."""
 
+WIDE = "+wide"
+"""The name of the flat I64 tensor with an update's wide values. It sorts before all other names."""
+
 ITEM_SIZE: dict[str, int] = {"F32": 4, "F64": 8, "I8": 1, "I16": 2, "I32": 4, "I64": 8}
 _VALUE = re.compile(r"[ !#-\[\]-~]{0,256}")
 
@@ -38,16 +41,22 @@ Shape = tuple[int, ...]
 
 @dataclass(frozen=True)
 class Header:
-    """A parsed safetensors header. `entries` lists the tensors' names and shapes in the order of their data."""
+    """A parsed safetensors header.
+
+    Attributes:
+        entries: The names and shapes of the tensors of this `dtype`, in the order of their data.
+        wide: The number of values in the tensor `WIDE`, which comes before them; 0 if the file has none.
+    """
 
     dtype: str
     entries: tuple[tuple[str, Shape], ...]
     metadata: Mapping[str, str]
+    wide: int = 0
 
     @property
     def data_size(self) -> int:
         """The size of all tensors' data in bytes, without the header."""
-        return ITEM_SIZE[self.dtype] * sum(prod(shape) for _, shape in self.entries)
+        return 8 * self.wide + ITEM_SIZE[self.dtype] * sum(prod(shape) for _, shape in self.entries)
 
     @property
     def file_size(self) -> int:
@@ -56,7 +65,7 @@ class Header:
 
     def encode(self) -> bytes:
         """Return the start of a safetensors file: an 8-byte length, then the JSON header padded to a multiple of 8."""
-        before, after = _tensor_entries_json(self.dtype, self.entries)
+        before, after = _tensor_entries_json(self.dtype, self.entries, self.wide)
         metadata = f'"__metadata__":{_CANONICAL.encode(dict(self.metadata))}'
         text = f"{{{','.join(filter(None, (before, metadata, after)))}}}".encode()
         text += b" " * (-len(text) % 8)
@@ -66,9 +75,10 @@ class Header:
 
 
 @lru_cache(maxsize=16)  # every update of a task describes the same tensors
-def _tensor_entries_json(dtype: str, entries: tuple[tuple[str, Shape], ...]) -> tuple[str, str]:
+def _tensor_entries_json(dtype: str, entries: tuple[tuple[str, Shape], ...], wide: int) -> tuple[str, str]:
     """Return the members of the header's JSON that sort before `__metadata__`, and those that sort after it."""
-    parts, start = {}, 0
+    start = 8 * wide
+    parts = {WIDE: _CANONICAL.encode({"dtype": "I64", "shape": [wide], "data_offsets": [0, start]})} if wide else {}
     for name, shape in entries:
         stop = start + ITEM_SIZE[dtype] * prod(shape)
         parts[name] = _CANONICAL.encode({"dtype": dtype, "shape": list(shape), "data_offsets": [start, stop]})
@@ -106,7 +116,7 @@ def decode_header(text: bytes) -> Header:
         isinstance(value, str) and _VALUE.fullmatch(key) and _VALUE.fullmatch(value) for key, value in metadata.items()
     ):
         raise BlobError("__metadata__ is missing or holds other things than short texts", code=HEADER)
-    entries, dtypes = [], set()
+    entries, dtypes, wide = [], set(), 0
     for name, entry in fields.items():
         if not isinstance(entry, dict) or set(entry) != {"dtype", "shape", "data_offsets"}:
             raise BlobError(f"tensor {name[:80]!r} is not described by dtype, shape and data_offsets", code=HEADER)
@@ -115,11 +125,14 @@ def decode_header(text: bytes) -> Header:
             raise BlobError(f"tensor {name[:80]!r} has no shape", code="FL-BLOB-SHAPE")
         if not isinstance(entry["dtype"], str) or entry["dtype"] not in ITEM_SIZE:
             raise BlobError(f"tensor {name[:80]!r} is of a type that blobs do not hold", code="FL-BLOB-DTYPE")
-        dtypes.add(entry["dtype"])
-        entries.append((name, tuple(shape)))
+        if name == WIDE:
+            wide = prod(shape)
+        else:
+            dtypes.add(entry["dtype"])
+            entries.append((name, tuple(shape)))
     if len(dtypes) != 1:
         raise BlobError("a blob holds tensors of one type", code="FL-BLOB-DTYPE")
-    header = Header(dtypes.pop(), tuple(entries), metadata)
+    header = Header(dtypes.pop(), tuple(entries), metadata, wide)
     if header.encode()[8:] != text:
         raise BlobError("the header is not in canonical form, or its offsets leave gaps or overlap", code=HEADER)
     return header

@@ -22,6 +22,7 @@ from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.quantisation import Float64, Int32, flat_slices
 from fabric_fl.aggregation.tensors import Layout, Tensors
 from fabric_fl.aggregation.values import MAX_PACKED_SHIFT, unpack
+from fabric_fl.aggregation.wide import Wide, WideTensors
 from fl_chaincode.canonical import H
 
 _T = TypeVar("_T")
@@ -105,11 +106,12 @@ def packed_update(
     return within_norm(rounded, _unpacked_slices, limit)
 
 
-def quantised_values(update: UpdateBlob, layout: Layout) -> Tensors:
-    """Return the int32 values with which an unmasked update enters the sum, in the model's layout."""
-    if update.header.bits == 32:
-        return update.tensors
-    return layout.split(unpack(np.asarray(update.tensors.arrays()[0], np.int8)))
+def quantised_values(update: UpdateBlob, layout: Layout, wide: Wide = None) -> Tensors:
+    """Return the integers with which an unmasked update enters the sum, in the model's layout."""
+    parts, others = WideTensors(wide, layout), update.tensors
+    if update.header.bits != 32:
+        others = parts.others.split(unpack(np.asarray(others.arrays()[0], np.int8)))
+    return parts.merged(others, update.wide)
 
 
 def _unpacked_slices(update: UpdateBlob) -> Iterator[Int32]:

@@ -24,6 +24,10 @@ from fabric_fl.notices import warn
 Int32 = npt.NDArray[np.int32]
 Int64 = npt.NDArray[np.int64]
 Float64 = npt.NDArray[np.float64]
+Quantised = npt.NDArray[np.signedinteger[Any]]
+"""Quantised values: int32, or int64 in wide tensors."""
+Sums = npt.NDArray[Any]
+"""Exact sums of quantised values: int64, or Python's integers if the values exceed int32."""
 
 MAX_BOUND = (1 << 31) - 1
 BLOCK = 1 << 17
@@ -32,7 +36,7 @@ BLOCK = 1 << 17
 With shorter blocks, threads wait longer for the GIL, which each needs briefly between two steps.
 """
 
-Finish = Callable[[Int32, Iterator[int]], None]
+Finish = Callable[[Quantised, Iterator[int]], None]
 """A callback that modifies, in place, the blocks of an array that start at the given offsets."""
 
 _log = logging.getLogger(__name__)
@@ -57,20 +61,28 @@ def quantise(delta: Tensors, f: int, bound: int) -> Tensors:
     return delta.layout.split(fixed_point(delta, bound * 2.0**-f, 2.0**f))  # A power of two keeps the limit exact.
 
 
-def fixed_point(delta: Tensors, limit: float, scale: float, threads: int = 1, finish: Finish | None = None) -> Int32:
-    """Return an update as a flat int32 array: clipped to ±limit, multiplied by `scale`, and rounded, halves to even.
+def fixed_point(
+    delta: Tensors,
+    limit: float,
+    scale: float,
+    threads: int = 1,
+    finish: Finish | None = None,
+    dtype: type[np.signedinteger[Any]] = np.int32,
+) -> Quantised:
+    """Return an update as flat integers: clipped to ±limit, multiplied by `scale`, and rounded, halves to even.
 
     Args:
         delta: The update.
-        limit: The clipping bound. The caller must ensure that limit * scale fits int32; see `quantise`.
+        limit: The clipping bound. The caller must ensure that limit * scale fits `dtype`; see `quantise`.
         scale: The factor applied before rounding.
         threads: The number of threads, which round the values slice by slice.
         finish: Changes the integers in place afterwards, for example by masking them. Each thread calls it once, when
             no slice is left to round, with the flat array of integers and an iterator over the offsets of rounded
             slices. Each offset goes to one thread. Calling it after every slice would be slower, because processors
             lower their clock rate for a while after the wide vector instructions used for rounding.
+        dtype: The type of the integers.
     """
-    q = np.empty(delta.size, np.int32)
+    q = np.empty(delta.size, dtype)
     blocks = list(_blocks(delta))
     remaining = iter(blocks)  # shared: each free thread takes the next block, as some cores may be busy
     threads = min(threads, len(blocks))
@@ -162,7 +174,7 @@ def _drain(blocks: list[int]) -> Iterator[int]:
 
 
 class _BlockQuantiser:
-    """Quantises an update's values to int32, slice by slice. It has a scratch buffer, so threads cannot share it."""
+    """Quantises an update's values, slice by slice. It has a scratch buffer, so threads cannot share it."""
 
     def __init__(self, dtype: np.dtype[Any], limit: float, scale: float) -> None:
         exact = math.frexp(scale)[0] == 0.5  # a power of two, by which float32 is multiplied without rounding
@@ -170,8 +182,8 @@ class _BlockQuantiser:
         self._factor = self._scaled.dtype.type(scale)
         self._limit, self._scale = limit, np.float64(scale)
 
-    def block(self, name: str, block: Array, q: Int32) -> int:
-        """Clip, scale and round a slice of tensor `name` into the int32 array `q`; return how many were clipped."""
+    def block(self, name: str, block: Array, q: Quantised) -> int:
+        """Clip, scale and round a slice of tensor `name` into the array `q`; return how many were clipped."""
         low, high = float(np.minimum.reduce(block)), float(np.maximum.reduce(block))  # NaN, if there is one
         clipped = 0
         if -self._limit <= low and high <= self._limit:
@@ -201,14 +213,14 @@ def check_capacity(num_examples: int, bound: int) -> None:
         )
 
 
-def max_magnitude(q: Int32) -> int:
-    """Return the largest absolute value in an int32 array, also for -2^31, where `abs` would overflow."""
+def max_magnitude(q: Quantised) -> int:
+    """Return the largest absolute value among integers, also for the lowest one, where `abs` would overflow."""
     if q.size == 0:
         return 0
     return max(int(np.maximum.reduce(q, axis=None)), -int(np.minimum.reduce(q, axis=None)))
 
 
-def dequantise(total: Int64, num_examples: int, f: int) -> Float64:
+def dequantise(total: Sums, num_examples: int, f: int) -> Float64:
     """Convert the integer sum to the mean update, (total / num_examples) * 2^-f, in float64.
 
     Dividing once by num_examples * 2^f gives the same bits and saves a pass. Nothing underflows or overflows, because a

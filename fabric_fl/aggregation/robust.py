@@ -24,7 +24,7 @@ from typing import ClassVar, Protocol
 import numpy as np
 
 from fabric_fl.aggregation.inner_products import Products
-from fabric_fl.aggregation.quantisation import Int32, Int64
+from fabric_fl.aggregation.quantisation import Int64, Quantised
 from fabric_fl.aggregation.tensors import Tensors
 from fl_chaincode.specification import KRUM_EXCLUDED, NORM_EXCEEDED
 
@@ -181,7 +181,7 @@ class Trim:
         most = (count - 1) // 2
         return most if self.byzantine is None else min(self.byzantine, most)
 
-    def total(self, q: Int32) -> Int64:
+    def total(self, q: Quantised) -> Int64:
         """Return, for each model parameter, the sum of the updates' values without the smallest and the largest ones.
 
         `q` holds the quantised values, shaped `[updates, elements]`. Its columns are sorted in place.
@@ -192,7 +192,7 @@ class Trim:
         return total
 
 
-def _sort_columns(q: Int32) -> None:
+def _sort_columns(q: Quantised) -> None:
     """Sort each column of a matrix in place.
 
     With few rows, swapping whole rows (odd-even transposition sort) is ten times as fast as numpy's sort.

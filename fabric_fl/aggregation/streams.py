@@ -17,9 +17,10 @@ from fabric_fl.aggregation.errors import BOUND, HEADER, SIZE, AggregationError, 
 from fabric_fl.aggregation.files import BlobFile, Fingerprint, fingerprint, open_blob, read_into
 from fabric_fl.aggregation.header import Header, decode_header, header_length
 from fabric_fl.aggregation.inputs import RoundInputs, UpdateInput
-from fabric_fl.aggregation.quantisation import Float64, Int32
+from fabric_fl.aggregation.quantisation import Float64, Quantised
 from fabric_fl.aggregation.server_optimizers import ServerStep, State
 from fabric_fl.aggregation.tensors import Layout
+from fabric_fl.aggregation.wide import bound_of
 from hlf.osutil import portability
 
 _CHUNK = 1 << 18  # bytes
@@ -106,9 +107,9 @@ class UpdateStream:
         if self._copy is not None:
             self._copy.write(data)
 
-    def check(self, block: Int32) -> None:
+    def check(self, block: Quantised) -> None:
         """Mark the update as rejected if a quantised value in the array `block` exceeds the task's magnitude bound."""
-        if self.usable and quantisation.max_magnitude(block) > self._inputs.bound:
+        if self.usable and quantisation.max_magnitude(block) > bound_of(block, self._inputs.bound):
             self.refused = BOUND
 
     def finish(self) -> None:

@@ -1,4 +1,4 @@
-"""The reader of an update's values, which turns the bytes after a file's header into int32 in flat order.
+"""The reader of an update's values, which turns the bytes after a file's header into integers in flat order.
 
 Only this module knows how many bytes a value has, so sums, robust rules and scores work with all widths. Values
 with 8 or 16 bits come with a "shift": they stand for the stored number times 2^shift.
@@ -17,34 +17,40 @@ from fabric_fl.aggregation.errors import SIZE, BlobError
 from fabric_fl.aggregation.files import open_blob, read_into
 from fabric_fl.aggregation.header import header_length
 from fabric_fl.aggregation.inputs import UpdateInput
-from fabric_fl.aggregation.quantisation import Int32
-from fabric_fl.aggregation.tensors import Layout
+from fabric_fl.aggregation.quantisation import Int32, Quantised
+from fabric_fl.aggregation.wide import WideTensors
 
 MAX_PACKED_SHIFT = 24
 """The largest shift of a block with 8 bits, at which its values still fit int32."""
 
 
 class ValueReader:
-    """Read one update's values from first to last, in slices of any length.
+    """Read one update's values from first to last, in slices that are wide either wholly or not at all.
 
     Args:
         fill: Fills a buffer with the file's next bytes, beginning after its header.
         bits: The width of the update's values: 8, 16 or 32.
-        layout: Names and shapes of the model's tensors.
+        wide: The model's wide tensors.
 
     Attributes:
         shifts: With 16 bits, the shift of each tensor, which applies to the sum of the masking group; otherwise None.
     """
 
-    def __init__(self, fill: Callable[[memoryview], None], bits: int, layout: Layout) -> None:
+    def __init__(self, fill: Callable[[memoryview], None], bits: int, wide: WideTensors) -> None:
         self._fill = fill
         self._bits = bits
         self._rest: Int32 = np.empty(0, np.int32)  # unread values of the last 8-bit block
-        self.shifts = self._next_int16(len(layout.names)) if bits == 16 else None
+        # The file has the wide values first, so they are held until their turn, unless it has no others.
+        self._wide = np.zeros(wide.size if wide.others.size or bits == 16 else 0, "<i8")
+        if self._wide.size:
+            fill(self._wide.view(np.uint8).data)
+        self.shifts = self._next_int16(len(wide.layout.names)) if bits == 16 else None
 
-    def read(self, values: Int32) -> None:
-        """Fill the contiguous array `values` with the update's next values."""
-        if self._bits == 32:
+    def read(self, values: Quantised) -> None:
+        """Fill the contiguous array `values` with the update's next values. It is int64 if these are wide."""
+        if values.dtype == np.int64 and self._wide.size:
+            values[:], self._wide = self._wide[: values.size], self._wide[values.size :]
+        elif values.dtype == np.int64 or self._bits == 32:
             self._fill(values.view(np.uint8).data)
         elif self._bits == 16:
             values[:] = self._next_int16(values.size)
@@ -56,7 +62,7 @@ class ValueReader:
         self._fill(numbers.view(np.uint8).data)
         return numbers
 
-    def _read_blocks(self, values: Int32) -> None:
+    def _read_blocks(self, values: Quantised) -> None:
         """Fill `values` from blocks with 8 bits. A slice can begin and end within a block."""
         known, self._rest = self._rest[: values.size], self._rest[values.size :]
         values[: known.size] = known
@@ -79,7 +85,7 @@ def unpack(blocks: npt.NDArray[np.int8]) -> Int32:
 
 
 @contextmanager
-def open_values(update: UpdateInput, layout: Layout) -> Iterator[ValueReader]:
+def open_values(update: UpdateInput, wide: WideTensors) -> Iterator[ValueReader]:
     """Open the values of an update whose digest and header have been verified.
 
     Raises:
@@ -93,4 +99,4 @@ def open_values(update: UpdateInput, layout: Layout) -> Iterator[ValueReader]:
             if not read_into(file, buffer):
                 raise BlobError("an update ends too early", code=SIZE)
 
-        yield ValueReader(fill, bits_in_header(file.read(header_length(file.read(8), update.size))), layout)
+        yield ValueReader(fill, bits_in_header(file.read(header_length(file.read(8), update.size))), wide)

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fabric_fl.aggregation.quantisation import Int32, Int64
+from fabric_fl.aggregation.quantisation import Int32, Int64, Quantised, Sums
 
 INT32_LIMIT = 1 << 31
 """Sums below this limit fit int32."""
@@ -28,6 +28,13 @@ SLICE = 1 << 13
 
 _BUFFER_ELEMENTS = 1 << 17
 """Elements converted at a time across all updates. With many updates, slices shrink to fit."""
+
+
+def combined(factors: Sequence[int], q: Quantised) -> Sums:
+    """Return the exact sum of the rows of `q`, each times its factor. With int32, the sum must fit int64."""
+    if q.dtype == np.int64:
+        return np.asarray(np.array(factors, object) @ q.astype(object))
+    return np.asarray(np.einsum("i,ij->j", np.array(factors, np.int64), q))
 
 
 class Adder:

@@ -99,7 +99,8 @@ def advantage_in_round(
         return None
     if unmasked is not None and not unmasked.any():  # Publishing nothing would reveal that its masked update is zero.
         return 0
-    updates = Held().updates(rows, layout.size, inputs.bound if inputs.groups else None, layout, inputs.scales(layout))
+    bound = inputs.bound if inputs.groups else None
+    updates = Held().updates(rows, layout.size, bound, layout, inputs.scales(layout), inputs.wide)
     unit, theirs = 2.0**-inputs.f, sum(examples.values()) - examples[member]
     shares = np.array([sum(update.num_examples for update in row) / theirs for row in rows])
     is_own = np.array([row[0].participant == member for row in rows])

@@ -25,7 +25,8 @@ def test_a_task_has_the_guard_that_it_was_given(guard, rule):
 @pytest.mark.parametrize(
     ("code", "fields"),
     [
-        ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"v": 3}}),
+        ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"v": 4}}),
+        ("FL-TASK-SPEC", {"guard": GUARD | {"only": "wide"}}),
         ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"steps": 0}}),
         ("FL-TASK-SPEC", {"guard": GUARD | {"v": 1, "steps": 20}}),
         ("FL-ARGUMENT-INVALID", {"guard": GUARD | {"first": [1]}}),

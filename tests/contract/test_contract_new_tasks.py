@@ -21,6 +21,9 @@ NEW = [
     {"aggregation": OWN_RULE | {"reports": ["steps"]}, "sending": "sealed"},
     {"stop": {"metric": "loss", "direction": "min", "patience": 2, "v": 3}},
     {"unit": "column"},
+    {"quantisation": {"f": 24, "bound": 2**30, "wide": "all"}},
+    {"quantisation": {"f": 24, "bound": 2**30, "wide": [2, 3]}},
+    {"guard": {"v": 3, "first": [0, 0], "only": "wide"}},
     {"training": {"optimizer": "sgd", "learning_rate": "0.1", "epochs": 1, "batch_size": 16, "named": [*NAMEABLE]}},
 ]
 """Fields of tasks that together use everything that is not in that list."""

@@ -78,6 +78,6 @@ def test_only_jobs_and_new_tasks_wait_for_the_upgrade_and_a_service_then_continu
 
     with fl.connect(folder) as me:
         wait_for(lambda: me.ledger.head("open").j == 2, 120)
-        assert me.create_task("new", describe_mlp([2, 1]), guard=True).guard.v == 2
+        assert me.create_task("new", describe_mlp([2, 1]), guard=True).guard.v == 3
     service.send_signal(signal.SIGTERM)
     service.communicate(timeout=60)

@@ -39,7 +39,7 @@ from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate, shared_shifts
-from fabric_fl.aggregation.masking.sums import Group, NarrowGroup
+from fabric_fl.aggregation.masking.sums import Group, masked_group
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fabric_fl.aggregation.narrowing import packed_update, quantised_values
 from fl_chaincode import hashes
@@ -220,7 +220,7 @@ def narrow() -> dict[str, Any]:
             }
         )
     mean = np.empty(6, np.int32)
-    if not NarrowGroup([np.array(shifts, np.int16)], own.layout, BOUND).mean(np.array(rows, np.int32), mean):
+    if not masked_group([1], [np.array(shifts, np.int16)], own.layout, BOUND).mean(np.array(rows, np.int32), mean):
         raise ValueError("the group's sum is refused")
     group = {"sizes": [4, 1, 1, 0], "changes": changes, "shifts": shifts, "members": members, "mean": mean.tolist()}
     return {"plain": facts | plain | {"q": quantised_values(blob, q.layout).flat().tolist()}, "masked": facts | group}

@@ -1,14 +1,15 @@
 """Expand pairwise secrets into masks: one member of a pair adds the keystream, and the other subtracts it.
 
 The keystream is AES-256-CTR from counter block zero, read as little-endian unsigned integers of the values' width, one
-stream over all elements in flat order. Encrypting and adding release the interpreter's lock, so threads can share them.
+stream over all elements in flat order. Wide values have another part of it, so that no word masks two values.
+Encrypting and adding release the interpreter's lock, so threads can share them.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import Self
+from typing import Any, Self
 
 import numpy as np
 import numpy.typing as npt
@@ -21,16 +22,17 @@ from fabric_fl.aggregation.pipeline import Step
 from fabric_fl.aggregation.quantisation import BLOCK
 
 UInt32 = npt.NDArray[np.uint32]
-Values = npt.NDArray[np.int32] | npt.NDArray[np.int16]
+Values = npt.NDArray[np.signedinteger[Any]]
 
 _AES_BLOCK = 16  # bytes
-_ZEROS = np.zeros(BLOCK, np.uint32)  # the plaintext; never written, so it takes no room in the CPU cache
+_WIDE_START = 1 << 127  # the counter block at which the keystream of wide values begins
+_ZEROS = np.zeros(BLOCK, np.uint64)  # the plaintext; never written, so it takes no room in the CPU cache
 _ZEROS.flags.writeable = False
 
 
 @dataclass(frozen=True)
 class PairMask:
-    """The sum of a member's pairwise masks modulo 2^32 or 2^16, generated block by block as it is applied.
+    """The sum of a member's pairwise masks modulo 2^16, 2^32 or 2^64, generated block by block as it is applied.
 
     It is not precomputed during training: that would slow training and need as much memory as a second model.
 
@@ -69,6 +71,14 @@ class PairMask:
         threads = min(pipeline.cores(), -(-values.size // BLOCK))
         pipeline.run([Step(work, ordered=False)], threads, threads)
 
+    def added_to(self, wide: Values | None) -> Values | None:
+        """Return a copy of an update's wide values with the mask added; None if it has none."""
+        if wide is None:
+            return None
+        masked = wide.astype(np.int64)
+        self.apply(masked)
+        return masked
+
     def apply_to_blocks(self, values: Values, starts: Iterable[int]) -> None:
         """Add the mask in place to the slices of `values` that begin at the offsets in `starts`.
 
@@ -77,11 +87,12 @@ class PairMask:
         ciphers: list[tuple[CipherContext, np.ufunc]] = [(_aes_ctr_encryptor(secret), np.add) for secret in self.added]
         ciphers += [(_aes_ctr_encryptor(secret), np.subtract) for secret in self.subtracted]
         stream = np.empty(min(values.size, BLOCK), f"<u{values.itemsize}")
+        first = _WIDE_START if values.dtype == np.int64 else 0
         for start in starts:
             part = values[start : start + BLOCK].view(stream.dtype)
             keystream = stream[: part.size]
             plain, into = _ZEROS.view(np.uint8)[: part.nbytes].data, keystream.view(np.uint8).data
-            counter = (start * values.itemsize // _AES_BLOCK).to_bytes(16, "big")
+            counter = (first + start * values.itemsize // _AES_BLOCK).to_bytes(16, "big")
             for cipher, combine in ciphers:
                 cipher.reset_nonce(counter)
                 cipher.update_into(plain, into)

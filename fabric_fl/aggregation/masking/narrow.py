@@ -25,12 +25,13 @@ from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import NARROW_RANGE
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting
 from fabric_fl.aggregation.narrowing import random_rounding, within_norm
-from fabric_fl.aggregation.quantisation import BLOCK, Float64, Int32, quantise
+from fabric_fl.aggregation.quantisation import BLOCK, Float64, Int32, Int64, quantise
 from fabric_fl.aggregation.robust import NormBound
 from fabric_fl.aggregation.rounding_error import ErrorSum, RoundingErrors
 from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.tensors import Layout, Tensors
+from fabric_fl.aggregation.wide import WideTensors
 
 HEADROOM = 16
 """The range of a tensor's values is chosen to hold this multiple of its largest change in the last committed round."""
@@ -87,9 +88,12 @@ class NarrowUpdate:
     Attributes:
         header: The update's metadata, with `bits` 16.
         shifts: Each tensor's step is 2^shift units of the task's quantisation.
-        steps: The member's part of its group's mean update in such steps, int16, in the model's layout.
+        steps: The member's part of its group's mean update in such steps, int16; wide tensors are empty.
         clipped: How many values of a tensor exceeded the member's share of the range, by name, if any did.
         errors: Each tensor's rounding error, without what was clipped.
+        wide: The model's wide tensors.
+        wide_values: Their weighted values, as in an update with 32 bits; None if there are none.
+        weighting: The member's weight, and that of its group.
     """
 
     header: UpdateHeader
@@ -97,6 +101,9 @@ class NarrowUpdate:
     steps: Tensors
     clipped: Mapping[str, int]
     errors: RoundingErrors
+    wide: WideTensors
+    wide_values: Int64 | None
+    weighting: UpdateWeighting
 
     @classmethod
     def of(
@@ -114,7 +121,9 @@ class NarrowUpdate:
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
-        q, share = quantise(delta, weighting.f, weighting.bound), Fraction(weighting.num_examples, weighting.group)
+        wide, wide_values = WideTensors(weighting.wide, delta.layout), weighting.weigh_wide(delta)
+        q = quantise(wide.without(delta), weighting.f, weighting.bound)
+        share = Fraction(weighting.num_examples, weighting.group)
         selection, limit = robust_rule(weighting.rule).selection, None
         if isinstance(selection, NormBound):
             q, limit = selection.shorten(q, weighting.f, in_place=True), selection.limit(weighting.f) * share**2
@@ -134,13 +143,17 @@ class NarrowUpdate:
                     steps[start : start + x.size] = sent
                     errors[name].add(exact, sent, 2**shift / float(share))
                     start += x.size
-            return cls(header, shifts, q.layout.split(steps), clipped, errors)
+            return cls(header, shifts, q.layout.split(steps), clipped, errors, wide, wide_values, weighting)
 
         return within_norm(rounded, cls._weighted_slices, limit)
 
     def weighted(self) -> Tensors:
-        """Return the member's part of its group's mean update in units of the task's quantisation, int32."""
-        return self.steps.layout.split(np.concatenate(list(self._weighted_slices())))
+        """Return the member's part of its group's mean update in units of the task's quantisation."""
+        others = self.steps.layout.split(np.concatenate([np.empty(0, np.int32), *self._weighted_slices()]))
+        if self.wide_values is None:
+            return others
+        values = np.rint(self.wide_values * (2.0**self.weighting.shift / self.weighting.group))
+        return self.wide.merged(others, values.astype(np.int64))
 
     def _weighted_slices(self) -> Iterator[Int32]:
         for array, shift in zip(self.steps.arrays(), self.shifts, strict=True):
@@ -151,7 +164,8 @@ class NarrowUpdate:
         values = np.asarray(self.steps.flat(), np.int16)
         mask.apply(values)
         names = stored_layout(self.steps.layout, self.header.bits).names
-        return MaskedBlob(self.header, 0, Tensors({names[0]: np.array(self.shifts, np.int16), names[1]: values}))
+        tensors = Tensors({names[0]: np.array(self.shifts, np.int16), names[1]: values})
+        return MaskedBlob(self.header, 0, tensors, mask.added_to(self.wide_values))
 
 
 def _pieces(array: npt.NDArray[Any]) -> Iterator[npt.NDArray[Any]]:

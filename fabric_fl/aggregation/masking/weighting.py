@@ -13,10 +13,11 @@ from fabric_fl.aggregation import pipeline, quantisation
 from fabric_fl.aggregation.codec import MaskedBlob, UpdateHeader
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.sums import scale_shift
-from fabric_fl.aggregation.quantisation import Finish, Int32
+from fabric_fl.aggregation.quantisation import Finish, Int64, Quantised
 from fabric_fl.aggregation.robust import NormBound, clip_norm
 from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.tensors import Tensors
+from fabric_fl.aggregation.wide import Wide, WideTensors
 
 
 @dataclass(frozen=True)
@@ -29,6 +30,7 @@ class UpdateWeighting:
         f: Fraction bits of the task's quantisation.
         bound: The largest magnitude of a quantised value.
         rule: The task's aggregation rule, which combines the groups' mean updates.
+        wide: Which tensors are wide.
     """
 
     num_examples: int
@@ -36,6 +38,7 @@ class UpdateWeighting:
     f: int
     bound: int
     rule: Mapping[str, str | int]
+    wide: Wide = None
 
     @property
     def shift(self) -> int:
@@ -43,23 +46,36 @@ class UpdateWeighting:
         return scale_shift(self.group, self.bound)
 
     def weigh(self, delta: Tensors) -> Tensors:
-        """Return the update clipped, weighted by its number of examples and quantised to int32, but not masked.
+        """Return the update clipped, weighted by its number of examples and quantised, but not masked.
 
         The result is x = rint(clip(delta) * num_examples * 2^(f - shift)).
 
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
-        x = delta.layout.split(self._weight_and_quantise(delta))
+        wide = WideTensors(self.wide, delta.layout)
+        x = wide.others.split(self._weight_and_quantise(wide.without(delta)))
         selection = robust_rule(self.rule).selection
-        return self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
+        x = self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
+        return wide.merged(x, self.weigh_wide(delta))
+
+    def weigh_wide(self, delta: Tensors) -> Int64 | None:
+        """Return the wide values of what `weigh` returns, in flat order; None if there are none."""
+        return WideTensors(self.wide, delta.layout).quantised(delta, self.bound * 2.0**-self.f, self._scale)
+
+    @property
+    def _scale(self) -> float:
+        return self.num_examples * 2.0 ** (self.f - self.shift)
 
     def mask(self, delta: Tensors, mask: PairMask) -> Tensors:
         """Return the weighted, quantised update plus the secure aggregation mask, modulo 2^32, as int32.
 
+        Its wide tensors are empty.
+
         Raises:
             NotFiniteError: A value is NaN or infinite.
         """
+        delta = WideTensors(self.wide, delta.layout).without(delta)
         selection = robust_rule(self.rule).selection
         if not isinstance(selection, NormBound):
             return delta.layout.split(self._weight_and_quantise(delta, mask.apply_to_blocks))
@@ -69,10 +85,9 @@ class UpdateWeighting:
         mask.apply(flat)
         return x
 
-    def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Int32:
+    def _weight_and_quantise(self, delta: Tensors, finish: Finish | None = None) -> Quantised:
         """Return an update clipped, multiplied by this member's number of examples, and quantised, as a flat array."""
-        scale = self.num_examples * 2.0 ** (self.f - self.shift)
-        return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, scale, pipeline.cores(), finish)
+        return quantisation.fixed_point(delta, self.bound * 2.0**-self.f, self._scale, pipeline.cores(), finish)
 
     def _clip_norm(self, x: Tensors, bound: NormBound) -> Tensors:
         """Clip the L2 norm of a weighted, quantised update before it is masked for secure aggregation.
@@ -97,14 +112,16 @@ def masked_blob(header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors
     Raises:
         NotFiniteError: A value is NaN or infinite.
     """
-    return MaskedBlob(header, weighting.shift, weighting.mask(delta, mask))
+    return MaskedBlob(header, weighting.shift, weighting.mask(delta, mask), mask.added_to(weighting.weigh_wide(delta)))
 
 
 def replace_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
     """Return a masked update with its secure aggregation mask `old` replaced by `new`, to send in another round."""
+    change = new.replacing(old)
+    wide = change.added_to(blob.wide)
     if header.bits == 32:
-        return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, new.replacing(old)))
+        return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, change), wide)
     name = blob.tensors.names[-1]  # The shifts before the values have no mask.
     values = blob.tensors[name].astype(np.int16)
-    new.replacing(old).apply(values)
-    return MaskedBlob(header, blob.shift, Tensors({**blob.tensors, name: values}))
+    change.apply(values)
+    return MaskedBlob(header, blob.shift, Tensors({**blob.tensors, name: values}), wide)

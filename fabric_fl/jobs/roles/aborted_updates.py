@@ -31,7 +31,8 @@ def _fetch_round_updates(context: JobContext, run: Round) -> Iterator[UpdateInpu
     for _, reveal in context.ledger.updates(context.task.id, run.number):
         if reveal is None:
             continue
-        header = update_header(expected_header(context.task, run, reveal.participant, reveal.num_examples), layout)
+        facts = expected_header(context.task, run, reveal.participant, reveal.num_examples)
+        header = update_header(facts, layout, context.task.quantisation.wide)
         if reveal.size != header.file_size:
             continue
         try:

@@ -64,7 +64,7 @@ def test_the_guard_has_the_first_models_lengths_and_leaves_the_other_fields_as_t
 
     spec = dict(drafted(model, quantisation={"f": 4}).spec)
 
-    assert spec.pop("guard") == {"v": 2, "first": [13 * 16, 5 * 16], "statistics": [1]}
+    assert spec.pop("guard") == {"v": 3, "first": [13 * 16, 5 * 16], "statistics": [1]}
     assert spec == drafted(model, quantisation={"f": 4}, guard=False).spec
 
 
@@ -174,7 +174,7 @@ def test_a_stored_task_with_version_1_is_found_by_the_same_call(north, monkeypat
 
     assert (created.guard.v, created.guard.steps) == (1, None)
     assert north.create_task(name, MODEL, **fields) == created
-    assert north.create_task(f"after-{name}", {"from": name}).guard.v == 2
+    assert north.create_task(f"after-{name}", {"from": name}).guard.v == 3
 
 
 def test_the_guard_knows_whether_the_task_fixes_the_steps(north):

@@ -254,10 +254,8 @@ def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | 
         lines.append(f"trainers: {UNANSWERED}  # names as registered, such as [City Hospital, Clinic 2, Clinic 3]")
     if trainers and len(trainers) < _MIN_MASKED_TRAINERS:
         lines.append("# two cannot hide their updates: of a sum, each knows the other's part; nobody reads data")
-        lines.append("sending: sealed  # an update takes one transaction, as a masked one does")
     else:
-        lines.append("masking: {groups: 1}  # no single organisation can read another's update")
-    lines.append("scoring: {rule: merit}  # contribution scores need three or more trainers, and no masking")
+        lines.append("masking: true  # no single organisation can read another's update")
     if population is not None:
         lines.append(
             f"plan: {inline_yaml({'question': f'What predicts {target}?', 'population': population.to_json()})}"

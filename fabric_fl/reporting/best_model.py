@@ -30,7 +30,7 @@ class BestModel:
     Attributes:
         number: The model's number in its task.
         loss: `value` in millionths, rounded to an integer.
-        after: How many later models were measured; none of them is better.
+        after: How many later models were measured; all of them are worse.
         value: The median of the validators' losses.
     """
 
@@ -52,10 +52,13 @@ def best_model(board: ScoreBoard) -> BestModel | None:
 
 
 def best_of(losses: Mapping[int, float]) -> BestModel | None:
-    """Return the best model, given the losses by the models' numbers; None if there are none."""
+    """Return the best model, given the losses by the models' numbers; None if there are none.
+
+    Of models with the same loss, the newest is the best: rounding hides small gains.
+    """
     if not losses:
         return None
-    number = min(losses, key=lambda j: (losses[j], j))
+    number = min(losses, key=lambda j: (losses[j], -j))
     return BestModel(number, round(losses[number] * 1e6), sum(j > number for j in losses), losses[number])
 
 
@@ -121,7 +124,7 @@ def _best_number(measured: Mapping[int, Mapping[str, float]], metric: str, direc
 
     def rank(number: int) -> tuple[bool, float, float, int]:
         value = measured[number][metric]  # NaN is stored as the highest value, and is never the best.
-        return value > 0 and is_capped(value), sign * value, measured[number].get("loss", math.inf), number
+        return value > 0 and is_capped(value), sign * value, measured[number].get("loss", math.inf), -number
 
     return min(measured, key=rank)
 

@@ -28,7 +28,8 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
     """Return a validator's metrics rounded for publication, so that they reveal less about its held-out records.
 
     Proportions become multiples of 0.2, 0.1, 0.05, 0.02, 0.01 and so on: the smallest of these that is no finer than
-    1/(2√n), for n held-out examples. Multiples of 1/(2√n) itself would reveal n. Other metrics keep three significant
+    1/(2√n), for n held-out examples. Multiples of 1/(2√n) itself would reveal n. Every value from -1 to 1 but an error
+    counts as a proportion, because a rank statistic would reveal counts, too. Other metrics keep three significant
     digits. With fewer than `MIN_EXAMPLES` examples, proportions are omitted.
 
     Args:
@@ -41,7 +42,7 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
         value = metrics[name]
         if name == exact:
             continue
-        if name in ERROR_METRICS or not 0 <= value <= _ONE:
+        if name in ERROR_METRICS or abs(value) > _ONE:
             if name + SUFFIX in metrics:
                 published |= encode_metrics({name: float(f"{number:.{ROUNDED_DIGITS}g}")})
             else:
@@ -50,7 +51,7 @@ def rounded_metrics(metrics: Mapping[str, int], examples: int | None, exact: str
                 )
         elif examples is None or examples >= MIN_EXAMPLES:
             step = _step(examples or MIN_EXAMPLES)
-            published[name] = min(_ONE, round(value / step) * step)
+            published[name] = max(-_ONE, min(_ONE, round(value / step) * step))
     return {name: published[name] for name in sorted(published)}
 
 

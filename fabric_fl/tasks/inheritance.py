@@ -44,8 +44,6 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     names = [name for name in record if name not in (*_OF_THE_SAME_WORK, *_DEPENDENT)]
     if "privacy" in given and earlier.privacy is None:  # An inherited norm limit would leave no room for noise.
         names.remove("aggregation")
-    if "masking" not in changed:
-        names.append("sending")
     # A horizon that covered all rounds gets its default again if the number of rounds is given anew.
     if "rounds" not in given or earlier.horizon_rounds != earlier.rounds:
         names.append("horizon_rounds")
@@ -64,6 +62,8 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
         fields["masking"].pop("members", None)
     if earlier.bits is not None:
         fields["bits"] = narrow_bits(is_masked="masking" in fields or "masking" in given)
+    if "masking" not in changed:
+        fields["sending"] = earlier.sending
     if not changed & {"masking", "privacy", "scoring"}:
         fields["start"] = earlier.start
     parts = {

@@ -10,18 +10,14 @@ import textwrap
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS, RECOMMENDED_SCORING, in_yaml
+from fabric_fl.tasks.taskfields import ARGUMENTS, FIELDS
 
 F = TypeVar("F", bound=Callable[..., Any])
 
 _REST = "    fields: "
 _WRAPPER = textwrap.TextWrapper(112, initial_indent=" " * 4, subsequent_indent=" " * 8, break_on_hyphens=False)
-_OF_THE_CALL = {
-    "trainers": "all registered organisations",
-    "sending": "`sealed`",
-    "scoring": in_yaml(RECOMMENDED_SCORING),
-}
-"""The defaults of `create_task` that differ from those of a task file, as text for its docstring."""
+_OF_THE_CALL = {"trainers": "all registered organisations"}
+"""The defaults of `create_task` for fields that a task file must have, as text for its docstring."""
 
 
 def with_task_fields(method: F) -> F:

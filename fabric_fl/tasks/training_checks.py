@@ -92,13 +92,13 @@ def require_measured(loss: str, metric: str) -> list[str]:
         )
     if is_of_a_loss:
         return []
-    return [f"no built-in trainer measures {metric}, so the task ends early unless the validators' own trainers do"]
+    return [f"no built-in trainer measures {metric}, so the rule acts only if the validators' own trainers do"]
 
 
 def direction_warnings(stop: Mapping[str, Any]) -> list[str]:
-    """Return a warning if a stop rule's direction is a guess, or is inherited and contradicts the metric's name."""
+    """Return a warning if a stop rule's inherited direction contradicts the metric's name."""
     metric, direction = str(stop["metric"]), stop["direction"]
-    if direction_of(metric) == direction:
+    if direction_of(metric) in (None, direction):
         return []
     better = "higher" if direction == "max" else "lower"
     return [f'the task assumes that a {better} {metric} is better; give `stop` the `direction` "min" or "max"']

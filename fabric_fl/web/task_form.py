@@ -29,15 +29,16 @@ from fabric_fl.tasks.named_settings import with_named_settings
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
+from fabric_fl.tasks.stop_rule import as_written, in_column_unit
 from fabric_fl.tasks.taskfields import (
     FIELDS,
     MAX_WEIGHT_RATIO,
     NO_DEADLINE,
-    RECOMMENDED_SCORING,
-    default_min_updates,
+    default_rule,
     require_enough_for_rule,
+    with_defaults,
 )
-from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.taskfile import GROUPS, TaskDraft
 from fl_chaincode import canonical
 from fl_chaincode.args import MAX_LIST
 from fl_chaincode.caller import Caller
@@ -66,6 +67,8 @@ _OPTIONS = dict.fromkeys(fields_of(AggregationSpec, int), "1") | dict.fromkeys(
 """The form's default values for the options of robust aggregation rules."""
 _GUARD_CHOICES = {"on": True, "off": False}
 _NEEDED = tuple(field.name for field in fields(Task) if is_required(field))
+_AUTOMATIC = ("q", "k", "min_updates", "horizon_rounds", "patience_s")
+"""The fields that are empty at first, and then get their defaults."""
 _LARGEST_BLOB = 64 << 20  # The largest model, in bytes, that the form generates while the user types.
 
 
@@ -108,10 +111,10 @@ def draft_from_form(
     Raises:
         ModelError: There is no such model.
     """
-    rule, scoring = values.get("rule", "none"), values.get("scoring", RECOMMENDED_SCORING["rule"])
+    rule, scoring = values.get("rule", ""), values.get("scoring", FIELDS["scoring"].default["rule"])
     like: dict[str, Any] = json.loads(values.get("like") or "{}")
     require_no_own_rule(like)
-    spec: dict[str, Any] = {"schema": 1, "quantisation": FIELDS["quantisation"].default, **like}
+    spec: dict[str, Any] = dict(like)
     spec.pop("sponsor", None)
     spec.pop("series", None)  # a copy of a repeated analysis starts a new series
     spec |= {
@@ -129,25 +132,24 @@ def draft_from_form(
     }
     for name in _SIMPLE:
         text = values.get(name, "").strip()
-        if text or name in _NEEDED:  # without one of these, the contract says what is missing
+        if text or (name in _NEEDED and name not in _AUTOMATIC):  # The contract then says what is missing.
             spec[name] = _parse_whole_number(text) if name in _NUMBERS else text
         elif name in values:
             spec.pop(name, None)
-    if spec["patience_s"] in ("", "none"):
-        spec["patience_s"] = NO_DEADLINE
+    if spec.get("patience_s") == "none":
+        del spec["patience_s"]
+    spec.setdefault("start", None)
     spec.pop("masking", None)
-    # A non-empty `groups` turns on secure aggregation. The number of groups is `parts`, or `groups` if `parts` is 1 or
-    # empty.
+    # A non-empty `groups` turns on secure aggregation. The number of groups is `parts`, or `groups` if `parts` is 1.
+    # Without `parts`, a `groups` of 1 leaves it to the default.
     if groups := values.get("groups", "").strip():
         parts = values.get("parts", "").strip()
-        spec["masking"] = {"groups": _parse_whole_number(groups if parts in ("", "1") else parts)}
+        count = _parse_whole_number(groups if parts in ("", "1") else parts)
+        spec["masking"] = {} if (groups, parts) == ("1", "") else {"groups": count}
         if tuple(sorted(trainers)) == tuple(like.get("trainers", ())):  # New groups could reveal updates.
             spec["masking"] = _with_listed_groups(spec["masking"], like.get("masking") or {})
-    elif not like:
-        spec["sending"] = "sealed"  # An update then takes one transaction instead of two.
-    if spec["min_updates"] == "":
-        spec["min_updates"] = default_min_updates(spec)
-        require_enough_for_rule(spec)
+    elif like and not like.get("masking"):
+        spec.setdefault("sending", None)  # A copy also keeps its two steps.
     if "bits" in like:  # The compressed width of an update depends on whether it is masked.
         spec["bits"] = narrow_bits(is_masked="masking" in spec)
     guard = _GUARD_CHOICES.get(values.get("guard", ""))
@@ -159,16 +161,36 @@ def draft_from_form(
                 code="FL-MODEL-KIND",
                 remedy="Write a task file, which takes five lines, and run `fabric-fl task create FILE`.",
             )
-        return _copy(spec, like, guard, blob)
+        if spec.get("stop"):
+            spec["stop"] = spec["stop"] | in_column_unit(spec["stop"], None, Task.from_json(like))
+        draft = _copy(_completed(spec if rule else spec | {"aggregation": like["aggregation"]}), like, guard, blob)
+        return replace(draft, defaults=_omitted(spec))
+    terms = None
     columns = values.get("columns", "").strip()
     if columns and values.get("template", TABLE) == TABLE:
         schema = schema_of(loads(columns, "the columns", SchemaError))
-        spec["data"] = DataSpec(schema).to_text()
+        terms = DataSpec(schema)
+        spec["data"] = terms.to_text()
         described = describe_model_of(schema, NUMPY, _integer_field(values, "hidden"))
     else:
         described = _model_from_form(values)
     spec["model"], initial = described.encoded()
-    return TaskDraft(with_guard(spec, initial, guard), initial)
+    if not rule:
+        spec["aggregation"] = default_rule(described.kind, terms, is_built=True, has_noise=False)
+    return TaskDraft(with_guard(_completed(spec), initial, guard), initial, defaults=_omitted(spec))
+
+
+def _completed(given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the form's settings with the defaults of those that it leaves empty."""
+    spec = with_defaults(given)
+    if "min_updates" not in given:
+        require_enough_for_rule(spec)
+    return spec
+
+
+def _omitted(given: Mapping[str, Any]) -> frozenset[str]:
+    """Return the draft's `defaults` that the groups of an earlier task can change."""
+    return frozenset({GROUPS, "min_updates"} - given.keys() if given.get("masking") == {} else ())
 
 
 def _copy(
@@ -187,26 +209,27 @@ def _copy(
 def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
     """Return the initial values of the new-task form: those of an existing task to copy, or the defaults."""
     record = {name: field.default for name, field in FIELDS.items() if field.default is not None}
-    record |= {"start": "joined", "scoring": RECOMMENDED_SCORING} if task is None else task
+    record |= {"start": "joined"} if task is None else task
     simple = [name for name in _SIMPLE if name in record or name not in _NEEDED]
     return {
         **{name: "" if record.get(name) is None else str(record[name]) for name in simple},
         **{name: str(item) for name, item in record["training"].items()},
         **_OPTIONS,
         **{name: str(item) for name, item in record["aggregation"].items()},
+        **dict.fromkeys(("rule", *_AUTOMATIC) if task is None else (), ""),
         "id": "",
         "patience_s": "" if record["patience_s"] == NO_DEADLINE else str(record["patience_s"]),
         "guard": "" if task is None else _guard_choice(task),
         "server_learning_rate": record["server"]["learning_rate"],
         "scoring": record["scoring"]["rule"],
         "groups": "1" if record.get("masking") else "",
-        "parts": str(record["masking"]["groups"]) if record.get("masking") else "1",
+        "parts": str(record["masking"]["groups"]) if record.get("masking") else "",
     }
 
 
 def _with_listed_groups(masking: dict[str, Any], original: Mapping[str, Any]) -> dict[str, Any]:
     """Return the form's `masking` with the copied task's list of `members`, unless the number of groups is changed."""
-    is_kept = "members" in original and original["groups"] == masking["groups"]
+    is_kept = "members" in original and original["groups"] == masking.get("groups")
     return masking | {"members": original["members"]} if is_kept else masking
 
 
@@ -289,6 +312,11 @@ def to_zip(draft: TaskDraft) -> bytes:
     written["model"] = {"kind": model["kind"], "architecture": "model.json", "loss": model["loss"]}
     written["model"]["initial"] = "initial.safetensors"
     written.setdefault("start", "at once")
+    written.pop("unit", None)  # It follows from the schema.
+    if "masking" not in written:
+        written.setdefault("sending", "in two steps")
+    if "stop" in written:
+        written["stop"] = as_written(written["stop"])
     if written["patience_s"] == NO_DEADLINE:
         del written["patience_s"]
     files = {}

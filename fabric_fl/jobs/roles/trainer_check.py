@@ -106,7 +106,7 @@ class TrainerCheck:
                 Notice(
                     "FL-WARN-STOP-METRIC",
                     f"{context.task.id} stops when its {metric} no longer improves, and your organisation has no "
-                    "holdout. If no validator measures it, the task ends early.",
+                    "holdout. If no validator measures it, the rule cannot act.",
                 )
             )
 

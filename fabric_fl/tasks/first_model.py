@@ -11,29 +11,36 @@ import numpy as np
 
 from fabric_fl._util.waivers import ADAPTED_LAYER, how_to_waive
 from fabric_fl.learning.errors import ModelError
-from fabric_fl.learning.keras.normalisation import are_computed
+from fabric_fl.learning.keras.normalisation import are_computed, doubt_about
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.display_names import listed
+from fabric_fl.notices import Notice
 from fabric_fl.tasks.taskfile import TaskDraft
 
 _NAMED = 3  # A message names at most so many layers.
 
 
-def require_no_adapted_layer(ledger: FLLedger, draft: TaskDraft) -> None:
-    """Raise ModelError if a new task's first model has a Keras `Normalization` that was adapted to records."""
+def require_no_adapted_layer(ledger: FLLedger, draft: TaskDraft) -> tuple[Notice, ...]:
+    """Raise ModelError if a new task's first model has a Keras `Normalization` that was adapted to records.
+
+    Return a warning if its constants only look so, because they may as well be agreed ones.
+    """
     layers = draft.adapted or _saved_layers(ledger, draft)
-    if layers and ledger.find_task(name := draft.spec["id"]) is None:
-        raise ModelError(
-            f"all members can read the first model of {name}, and {_layers(layers)} would reveal the exact "
-            "means and variances of records",
-            code="FL-PRIVACY-FIRST-MODEL",
-            remedy="Pass agreed constants as `mean` and `variance`, or the combined figures of `column_statistics`, "
-            f"in float64. If those records are public, pass {how_to_waive(ADAPTED_LAYER)}. Nothing was sent.",
-        )
+    if not layers or ledger.find_task(name := draft.spec["id"]) is not None:
+        return ()
+    if not draft.adapted:
+        return (Notice("FL-WARN-FIRST-MODEL", doubt_about(_layers(layers))),)
+    raise ModelError(
+        f"all members can read the first model of {name}, and {_layers(layers)} would reveal the exact means and "
+        "variances of records",
+        code="FL-PRIVACY-FIRST-MODEL",
+        remedy="Pass agreed constants as `mean` and `variance`, or the combined figures of `column_statistics`. If "
+        f"those records are public, pass {how_to_waive(ADAPTED_LAYER)}. Nothing was sent.",
+    )
 
 
 def _saved_layers(ledger: FLLedger, draft: TaskDraft) -> list[str]:
-    """Return the adapted layers of a saved architecture, unless the members already have this model."""
+    """Return the layers of an architecture that look adapted, unless the members already have this model."""
     model = draft.spec.get("model", {})
     layers = _with_computed_constants(model.get("architecture", ""))
     for each in ledger.tolerant().models_with_digest(model["initial"]) if layers else ():

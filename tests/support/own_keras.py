@@ -166,6 +166,9 @@ class OwnKerasChecks:
                 constants = [np.float32([0.485, 0.456, 0.406, 0]), np.float32([0.229, 0.224, 0.225, 1]), np.int64(0)]
                 scaling.set_weights(constants)
                 scaling.finalize_state()
+            if task == "loaded":
+                scaling.set_weights([X.mean(0, "f4"), X.var(0, "f4"), np.int64(0)])
+                scaling.finalize_state()
             options |= {"model": fl.weights_of(model)} if is_own_code else {"model": model, "loss": "mse"}
             return network["North"].create_task(task, **options)
 
@@ -179,6 +182,8 @@ class OwnKerasChecks:
             create("adapted", adapted, accept="adapted-layer")
             create("pretrained", keras.layers.Normalization())
             create("agreed", keras.layers.Normalization(mean=X.mean(0, "f8"), variance=X.var(0, "f8")))
+            create("narrow", keras.layers.Normalization(mean=X.mean(0, "f4"), variance=X.var(0, "f4")))
+            create("loaded", keras.layers.Normalization())
 
     def test_an_adapted_normalisation_computes_with_the_tasks_values(self, keras, tmp_path):
         def adapted(x):

@@ -17,12 +17,30 @@ def adapted_layers(layers: Iterable[Any]) -> list[Any]:
     return [layer for layer in layers if type(layer).__name__ == "Normalization" and _is_adapted(layer)]
 
 
+def doubtful_layers(layers: Iterable[Any]) -> list[Any]:
+    """Return the `Normalization` layers whose weights look computed, although nothing shows a call of `adapt`."""
+    normalisations = (layer for layer in layers if type(layer).__name__ == "Normalization" and layer.weights)
+    return [layer for layer in normalisations if not _is_adapted(layer) and are_computed(*layer.get_weights()[:2])]
+
+
+def doubt_about(layers: str) -> str:
+    """Return the warning about layers whose constants may come from the creator's records."""
+    return (
+        f"All members can read the means and variances in {layers}. If they come from your own records, use agreed "
+        "constants or the figures of `column_statistics` instead."
+    )
+
+
 def _is_adapted(layer: Any) -> bool:
     if not layer.weights:  # It has got `mean` and `variance` as arguments.
         return False
     mean, variance, *count = map(as_array, layer.weights)
-    # Keras 3 neither counts the records nor notes the call.
-    return bool(getattr(layer, "is_adapted", False) or np.any(count)) or are_computed(mean, variance)
+    if hasattr(layer, "is_adapted"):
+        return bool(layer.is_adapted or np.any(count))
+    # Keras 3 neither counts the records nor notes the call. But `adapt` builds the layer for its number of records.
+    records = layer._build_input_shape[0]
+    batch_sizes = {tensor.shape[0] for node in layer._inbound_nodes for tensor in node.input_tensors}
+    return bool(batch_sizes) and records not in (None, *batch_sizes) and are_computed(mean, variance)
 
 
 def are_computed(mean: Any, variance: Any) -> bool:

@@ -1,15 +1,13 @@
-"""A saved first model is refused by its constants' digits. `own_keras.py` has the layers that Keras has adapted."""
+"""A saved first model gets a warning for its constants' digits. `own_keras.py` has the layers that Keras has adapted."""
 
 import json
 from pathlib import Path
 
 import numpy as np
 import pytest
-from click.testing import CliRunner
 from network_in_memory import network_in_memory
 
 import fabric_fl as fl
-from fabric_fl.cli.task import task
 from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.keras.normalisation import are_computed
 from fabric_fl.tasks.create import checked_draft
@@ -44,20 +42,14 @@ def task_file(folder, mean):
     return str(folder / "task.yaml")
 
 
-def test_a_task_file_with_an_adapted_layer_is_refused_until_that_is_accepted_by_name(tmp_path):
-    with fl.local_network(["North"]) as network:
-        north, file = network["North"], task_file(tmp_path, X.mean(0, "f4"))
+@pytest.mark.parametrize(("accept", "codes"), [(False, ["FL-WARN-FIRST-MODEL"]), ("adapted-layer", [])])
+def test_constants_with_all_digits_of_float32_get_a_warning_because_they_may_be_agreed(tmp_path, accept, codes):
+    with network_in_memory(tmp_path, []) as network:
+        north, file = network["North"], Path(task_file(tmp_path, X.mean(0, "f4")))
 
-        def run(command, *options):
-            return CliRunner().invoke(task, [command, file, "--profile", str(north.profile), *options])
+        _, notices = checked_draft(north.ledger, north.msp_id, read_task_file(file), accept=accept)
 
-        for command in ("create", "replace"):
-            refused = run(command, "--accept")
-            assert "FL-PRIVACY-FIRST-MODEL" in f"{refused.output}{refused.exception}"
-        assert north.ledger.find_task("study") is None
-
-        assert run("create", "--accept-only", "adapted-layer").exit_code == 0
-        assert (run("create").exit_code, run("replace").exit_code) == (0, 0)  # The stored task matches its file.
+    assert [notice.code for notice in notices] == codes
 
 
 @pytest.mark.parametrize("mean", [X.mean(0), IMAGENET[0]], ids=["combined figures", "published constants"])
@@ -65,6 +57,6 @@ def test_a_task_file_with_other_constants_passes(tmp_path, mean):
     with network_in_memory(tmp_path, []) as network:
         north = network["North"]
 
-        draft, _ = checked_draft(north.ledger, north.msp_id, read_task_file(Path(task_file(tmp_path, mean))))
+        _, notices = checked_draft(north.ledger, north.msp_id, read_task_file(Path(task_file(tmp_path, mean))))
 
-    assert draft.spec["id"] == "study"
+    assert not notices

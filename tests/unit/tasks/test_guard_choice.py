@@ -117,12 +117,7 @@ def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_pa
 
 def test_an_error_about_the_first_model_comes_before_the_replaced_task_is_cancelled(north, tmp_path):
     replace_task(north.ledger, north._member.store, north.msp_id, task_file(tmp_path, name="kept"))
-    layer = {
-        "class_name": "Normalization",
-        "config": {"name": "scale", "mean": float(np.float32(1 / 3)), "variance": 4},
-    }
-    draft = task_file(tmp_path, "masking: {groups: 1}", name="kept")
-    draft = replace(draft, spec=draft.spec | {"model": draft.spec["model"] | {"architecture": json.dumps(layer)}})
+    draft = replace(task_file(tmp_path, "masking: {groups: 1}", name="kept"), adapted=("scale",))
 
     with pytest.raises(FabricFLError, match=r"FL-PRIVACY-FIRST-MODEL.*first model of kept-2"):
         replace_task(north.ledger, north._member.store, north.msp_id, draft)

@@ -17,7 +17,8 @@ from fl_device.errors import DeviceError
 def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArray[Any], device: str) -> bytes:
     """Train the model on a device's examples; return the quantised update, initial minus final weights, as bytes.
 
-    The values are little-endian int32, with all tensors in the model's order.
+    The values are little-endian int32, with all tensors in the model's order. If one exceeds the round's `bound`, and
+    the round has a `wide` bound, all are int64.
 
     The result is deterministic, so a device that trains again after a restart reveals nothing new.
 
@@ -42,16 +43,19 @@ def train(work: dict[str, Any], model: bytes, x: npt.NDArray[Any], y: npt.NDArra
             rate=float(task["learning_rate"]),
             batches=network.batches_of(len(x), task["batch_size"], seed, task["epochs"]),
         )
-    update = np.empty(sum(array.size for array in initial), "<i4")
-    limit, start = work["bound"] * 2.0 ** -work["f"], 0
+    largest = 0.0
     for before, after in zip(initial, trained):
         if not np.isfinite(after).all():
             raise DeviceError("FL-TRAIN-DIVERGED", "training diverged: the weights are not finite any more")
         np.subtract(before, after, out=after)  # in place, to save memory
-        np.clip(after, -limit, limit, out=after)
         np.multiply(after, 2.0 ** work["f"], out=after)  # exact, because the factor is a power of two
-        update[start : start + before.size] = np.rint(after, out=after).reshape(-1)  # rounds halves to even
-        start += before.size
+        largest = max(largest, float(after.max(initial=0)), -float(after.min(initial=0)))
+    bound, dtype = (work["wide"], "<i8") if largest > work["bound"] and "wide" in work else (work["bound"], "<i4")
+    update, start = np.empty(sum(array.size for array in initial), dtype), 0
+    for values in trained:
+        np.clip(values, -bound, bound, out=values)
+        update[start : start + values.size] = np.rint(values, out=values).reshape(-1)  # rounds halves to even
+        start += values.size
     return update.tobytes()
 
 

@@ -17,8 +17,8 @@ import numpy.typing as npt
 from fabric_fl.aggregation import pipeline
 from fabric_fl.aggregation.errors import AggregationError, NotFiniteError
 from fabric_fl.aggregation.pipeline import Step
-from fabric_fl.aggregation.sizes import USUAL_BOUND
 from fabric_fl.aggregation.tensors import Array, Tensors
+from fabric_fl.aggregation.usual_range import USUAL_BOUND
 from fabric_fl.notices import warn
 
 Int32 = npt.NDArray[np.int32]

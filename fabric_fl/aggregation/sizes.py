@@ -1,12 +1,9 @@
-"""The sizes of a task's updates before any exists: the usual range of their values, and estimates of their bytes.
+"""Estimate the bytes of a task's updates before any exists.
 
 Ledger commands import this module and must not load numpy, so modules that need numpy are imported on use.
 """
 
 from __future__ import annotations
-
-USUAL_F, USUAL_BOUND = 24, 1 << 30
-"""The default fixed-point format of updates: 24 fraction bits and integers up to 2^30, so weight changes up to 64."""
 
 
 def update_bytes(model_size: int, bits: int | None) -> int:
@@ -15,7 +12,7 @@ def update_bytes(model_size: int, bits: int | None) -> int:
         from fabric_fl.aggregation.codec import PACKED
 
         return model_size * (PACKED + 1) // (4 * PACKED)  # one byte per value, and a scale for each `PACKED` values
-    return model_size // 2 if bits == 16 else model_size
+    return model_size * (bits or 32) // 32
 
 
 def packed_update_bytes(model_size: int, bits: int | None, *, is_masked: bool) -> int:

@@ -59,6 +59,10 @@ class WideTensors:
         """Return the type of the quantised value at this offset in flat order."""
         return np.int64 if bisect_right(self._edges, offset) % 2 else np.int32
 
+    def factors(self) -> dict[int, int]:
+        """Return, by position, how many times as much as the others each wide tensor can change."""
+        return dict.fromkeys(self.places, WIDE_FACTOR)
+
     def runs(self, start: int, length: int) -> Iterator[tuple[int, int]]:
         """Cut a slice of the flat order into runs whose values have one type; yield their offsets and lengths."""
         stop = start + length

@@ -4,19 +4,20 @@ Bodies are bytes, and answers are JSON. Each request has `Authorization: Bearer 
 
 | request | answer |
 |---|---|
-| `GET /v1/work?examples=N` | `{"state":"train","round","task","model":{"digest","size"},"f","bound"}` |
+| `GET /v1/work?examples=N` | `{"state":"train","round","task","model":{"digest","size"},"f","bound","wide"}` |
 | | or `{"state":"wait"}` with `Retry-After`, and `task` as soon as it is known |
 | `GET /v1/models/DIGEST` | the model's blob; honours `Range` |
 | `PUT /v1/updates/ROUND` with `X-Examples: N` | `{"state":"counted"}`, also when it is sent again |
 
-An update's body has all tensors in the model's order, as little-endian int32.
+An update's body has all tensors in the model's order, as little-endian int32. If the work has the optional bound
+`wide`, the values may instead be int64 within that bound.
 
 | status | meaning |
 |--:|---|
 | 401 | unknown device, or wrong secret |
 | 409 | the round is over: ask for work again |
 | 413 | the update does not have the model's size |
-| 422 | a value is beyond `bound`, or the number of examples is missing |
+| 422 | a value is beyond its bound, or the number of examples is missing |
 | 503 | try again after `Retry-After` seconds |
 
 An update is checked, added to the round's sums, and discarded. It never reaches a disk or a log. If the service
@@ -43,6 +44,7 @@ from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, Response, StreamingResponse
 from starlette.routing import Route
 
+from fabric_fl.aggregation.quantisation import Quantised, max_magnitude
 from fabric_fl.devices.certificate import CERTIFICATE
 from fabric_fl.devices.errors import DeviceError
 from fabric_fl.devices.registry import Register
@@ -77,6 +79,7 @@ class Round:
         f: Number of fraction bits in an update's fixed-point integers.
         bound: The largest magnitude allowed for these integers.
         weight_cap: The cap on a device's weight, in examples.
+        wide: The largest magnitude of an update that is sent as int64; None if none may be.
         shares: The weight, in examples, of each device whose update was counted.
     """
 
@@ -89,6 +92,7 @@ class Round:
     f: int
     bound: int
     weight_cap: int
+    wide: int | None = None
     shares: dict[str, int] = field(default_factory=dict, repr=False)
     sums: ClippedSums = field(init=False, repr=False)
 
@@ -101,7 +105,7 @@ class Round:
             "model": {"digest": self.digest, "size": len(self.model)},
             "f": self.f,
             "bound": self.bound,
-        }
+        } | ({} if self.wide is None else {"wide": self.wide})
 
 
 class Service:
@@ -250,7 +254,8 @@ class Service:
         examples = _parse_example_count(request.headers.get("x-examples", ""))
         if not examples:
             return JSONResponse({"error": "X-Examples is a number from 1"}, 422)
-        if request.headers.get("content-length") != str(4 * round_.size):
+        width = 8 if round_.wide and request.headers.get("content-length") == str(8 * round_.size) else 4
+        if request.headers.get("content-length") != str(width * round_.size):
             return JSONResponse({"error": f"an update has {4 * round_.size} bytes"}, 413)
         try:
             async with asyncio.timeout(self.patience_s):  # The device keeps its update, and can retry.
@@ -258,17 +263,15 @@ class Service:
         except TimeoutError:
             return JSONResponse({"error": "busy"}, 503, headers=self._retry_after_header(self.patience_s))
         try:
-            async with asyncio.timeout(_BODY_TIMEOUT_S + 4 * round_.size / _MIN_BYTES_PER_S):
-                body = await _read_body(request, 4 * round_.size)
+            async with asyncio.timeout(_BODY_TIMEOUT_S + width * round_.size / _MIN_BYTES_PER_S):
+                body = await _read_body(request, width * round_.size)
         except (ClientDisconnect, TimeoutError):
             return JSONResponse({"error": "the update is incomplete"}, 408)
         finally:
             self._bodies.release()
-        return self._add_update(round_, name, examples, np.frombuffer(body, "<i4"))
+        return self._add_update(round_, name, examples, np.frombuffer(body, f"<i{width}"))
 
-    def _add_update(
-        self, round_: Round, name: str, examples: int, values: np.ndarray[Any, np.dtype[np.int32]]
-    ) -> Response:
+    def _add_update(self, round_: Round, name: str, examples: int, values: Quantised) -> Response:
         """Add a device's weighted update to the round's running total, and return the HTTP response.
 
         The weight is the device's number of examples, up to the round's cap. The update is not added if it is invalid
@@ -276,8 +279,9 @@ class Service:
         """
         if len(values) != round_.size:
             return JSONResponse({"error": f"an update has {4 * round_.size} bytes"}, 413)
-        if int(values.max(initial=0)) > round_.bound or int(values.min(initial=0)) < -round_.bound:
-            return JSONResponse({"error": f"a value is beyond {round_.bound}"}, 422)
+        bound = round_.wide if round_.wide and values.dtype == np.int64 else round_.bound
+        if max_magnitude(values) > bound:
+            return JSONResponse({"error": f"a value is beyond {bound}"}, 422)
         with self._adding:
             if self._round is not round_:
                 return _OVER

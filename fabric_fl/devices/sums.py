@@ -13,16 +13,17 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-Int32 = npt.NDArray[np.int32]
+from fabric_fl.aggregation.quantisation import Quantised
 
 _BLOCK = 1 << 16  # elements at a time, so that no copy is as large as a model
 
 
 class ClippedSums:
-    """Accumulates devices' int32 update vectors, for a weighted mean in which unusually long vectors are clipped.
+    """Accumulates devices' integer update vectors, for a weighted mean in which unusually long vectors are clipped.
 
     It keeps one exact sum for each power-of-two range of L2 norms, so that the clipping limit can be chosen at the end.
-    The sum of all weights times the largest magnitude of an element must stay below 2^63.
+    The sum of all weights times the largest magnitude of an int32 element must stay below 2^63. With a vector of int64,
+    a sum becomes one of Python's integers.
 
     Args:
         size: Number of elements in a vector.
@@ -33,18 +34,20 @@ class ClippedSums:
 
     def __init__(self, size: int) -> None:
         self._size = size
-        self._totals: dict[int, npt.NDArray[np.int64]] = {}
+        self._totals: dict[int, npt.NDArray[Any]] = {}
         self._classes: list[int] = []
         self.weight = 0
 
-    def add(self, values: Int32, weight: int) -> None:
+    def add(self, values: Quantised, weight: int) -> None:
         """Add a vector, multiplied by its weight."""
         length = norm_class(values)
         total = self._totals.get(length)
         if total is None:
             total = self._totals[length] = np.zeros(self._size, np.int64)
+        if values.dtype == np.int64:
+            total = self._totals[length] = total.astype(object, copy=False)
         for start in range(0, self._size, _BLOCK):
-            total[start : start + _BLOCK] += values[start : start + _BLOCK].astype(np.int64) * weight
+            total[start : start + _BLOCK] += values[start : start + _BLOCK].astype(total.dtype) * weight
         self._classes.append(length)
         self.weight += weight
 
@@ -65,17 +68,19 @@ class ClippedSums:
             exact = np.zeros(len(mean[block]), np.int64)
             for length, total in self._totals.items():
                 if length <= longest:
-                    exact += total[block]
+                    exact = exact + total[block]
             mean[block] = exact
             for length in sorted(self._totals):
                 if length > longest:
-                    mean[block] += self._totals[length][block] * 2.0 ** (longest - length)
+                    mean[block] += self._totals[length][block].astype(np.float64) * 2.0 ** (longest - length)
         mean /= self.weight
         return mean
 
 
 def norm_class(values: npt.NDArray[Any]) -> int:
     """Return the power-of-two bucket of an integer vector's L2 norm: the c with 2^(c-1) <= norm < 2^c; 0 for zero."""
+    if values.dtype == np.int64:
+        return (sum(value * value for value in values.tolist()).bit_length() + 1) // 2
     squares = 0
     for start in range(0, len(values), _BLOCK):
         part = values[start : start + _BLOCK].astype(np.int64)

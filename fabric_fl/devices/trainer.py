@@ -20,7 +20,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
-from fabric_fl.aggregation.sizes import USUAL_BOUND, USUAL_F
+from fabric_fl.aggregation.usual_range import SMALL_MODEL, USUAL_BOUND, USUAL_F
 from fabric_fl.data import ReadingOptions
 from fabric_fl.devices.collector import RoundCollector
 from fabric_fl.devices.columns import columns_of
@@ -33,6 +33,7 @@ from fabric_fl.learning.numpy_trainer import NumpyTrainer, require_sgd, widths_o
 from fabric_fl.learning.trainer import TrainingTask, TrainResult
 from fabric_fl.notices import warn
 from fl_chaincode.canonical import H
+from fl_chaincode.specification import WIDE_FACTOR
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.json_files import read_json, write_json
 from hlf.osutil.polling import poll_until
@@ -220,9 +221,10 @@ class DeviceTrainer:
             most = min(_weight_cap(self._collector.register.ready()), room)
             terms.parent.mkdir(mode=0o700, exist_ok=True)
             write_json(terms, {"most": most}, durable=True)
-        work = self._work_for(task, model)
+        work, size = self._work_for(task, model), model.tensors.size
+        wide = USUAL_BOUND * WIDE_FACTOR if size <= SMALL_MODEL else None
         self._collector.open(
-            Round(self._path.name, task.id, work, blob, digest(blob), model.tensors.size, USUAL_F, USUAL_BOUND, most)
+            Round(self._path.name, task.id, work, blob, digest(blob), size, USUAL_F, USUAL_BOUND, most, wide)
         )
 
     def _save_mean(self, ended: Round) -> None:

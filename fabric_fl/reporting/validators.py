@@ -6,6 +6,7 @@ from fabric_fl._util.text import format_bytes
 from fabric_fl.aggregation.sizes import update_bytes
 from fabric_fl.ledger.display_names import in_words, organisations
 from fl_chaincode.records import Task
+from fl_chaincode.specification import ALL_WIDE
 
 DRAWN = 7
 """How many validators are drawn by lot if the task file names none."""
@@ -35,7 +36,8 @@ def traffic_warning(task: Task, *, in_form: bool = False) -> str:
     if count <= MANY:
         return ""
     remedy = f"{DRAWN} validators are usually enough" if in_form else f"a task file without `validators` has {DRAWN}"
+    size = update_bytes(task.model.size, 64 if task.quantisation.wide == ALL_WIDE else task.bits)
     return (
         f"each of {count} validators reads the updates of {task.k} trainers, which moves up to "
-        f"{format_bytes(count * task.k * update_bytes(task.model.size, task.bits))} in each round; {remedy}"
+        f"{format_bytes(count * task.k * size)} in each round; {remedy}"
     )

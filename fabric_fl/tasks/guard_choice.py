@@ -1,6 +1,7 @@
 """Decide whether a new task has the guard against overlong updates, and write its field `guard`.
 
-A *choice* is True or False if the creator or an earlier task decides, and None if the default does.
+A *choice* is True or False if the creator or an earlier task decides, and None if the default does. It is `ONLY_WIDE`
+for a guard that acts only on updates with a value beyond the ordinary bound, which would otherwise stop their sender.
 """
 
 from __future__ import annotations
@@ -14,16 +15,17 @@ from fabric_fl.aggregation.guard import length_of_model
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.task_config import steps_in
 from fabric_fl.tasks.notices import APP_DIGEST
-from fabric_fl.tasks.running_statistics import statistics_of
-from fl_chaincode.args import MAX_LIST
+from fabric_fl.tasks.running_statistics import listed_statistics
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.records import Lengths, Task
-from fl_chaincode.specification import GUARD_RULE, ROBUST
+from fl_chaincode.specification import ALL_WIDE, GUARD_RULE, ONLY_WIDE, ROBUST
 from fl_chaincode.training.spec_parser import MAX_FRACTION_BITS
+
+Choice = bool | str | None
 
 
 def with_guard(
-    spec: Mapping[str, Any], initial: bytes, choice: bool | None, usual: Sequence[int] | None = None
+    spec: Mapping[str, Any], initial: bytes, choice: Choice, usual: Sequence[int] | None = None
 ) -> dict[str, Any]:
     """Return a task's specification with the guard for its first model, or without a guard.
 
@@ -34,24 +36,34 @@ def with_guard(
         usual: The usual lengths of an update, if an earlier task has measured them.
     """
     others = {name: value for name, value in spec.items() if name != "guard"}
-    if not (is_guard_default(spec) if choice is None else choice) or (f := _fraction_bits(spec)) is None:
+    if choice is None and not is_guard_default(spec):
+        choice = ONLY_WIDE
+    if choice is False or (choice == ONLY_WIDE and not _lacks_bound(spec)) or (f := _fraction_bits(spec)) is None:
         return others
-    weights, model = decode_model(initial).tensors, spec["model"]
-    listed = spec["server"].get("statistics") if isinstance(spec["server"], dict) else None
-    statistics = list(listed or statistics_of(model["kind"], model["architecture"], weights.names))[:MAX_LIST]
+    weights = decode_model(initial).tensors
+    statistics = listed_statistics(spec, weights.names)
     first = length_of_model(weights, statistics, f)
-    if choice is None and not first.trained:  # Such tasks often only add up.
+    # A task that starts from zeros often only adds up.
+    only = ONLY_WIDE if choice == ONLY_WIDE or (choice is None and not first.trained) else None
+    if only and not _lacks_bound(spec):
         return others
-    optional = {"statistics": statistics, "usual": list(usual or ()), "steps": steps_in(spec.get("config"))}
+    steps = steps_in(spec.get("config"))
+    optional = {"statistics": statistics, "usual": list(usual or ()), "steps": steps, "only": only}
     guard = {"v": GUARD_RULE, "first": list(first), **{name: value for name, value in optional.items() if value}}
     return others | {"guard": guard}
 
 
-def inherited_choice(earlier: Task, spec: Mapping[str, Any]) -> bool | None:
+def choice_in(spec: Mapping[str, Any]) -> Choice:
+    """Return the choice that gives another task the guard of this specification, or none if it has none."""
+    return spec["guard"].get("only", True) if spec.get("guard") else False
+
+
+def inherited_choice(earlier: Task, spec: Mapping[str, Any]) -> Choice:
     """Return whether a task that continues another has the guard; None, the default, after a masked task."""
     if earlier.guard is None:
         return None if earlier.masking else False
-    return _is_possible(spec) and (earlier.privacy is not None or not spec.get("privacy"))
+    is_kept = _is_possible(spec) and (earlier.privacy is not None or not spec.get("privacy"))
+    return ONLY_WIDE if earlier.guard.only or not is_kept else True
 
 
 def inherited_lengths(earlier: Task, lengths: Lengths | None, spec: Mapping[str, Any]) -> list[int] | None:
@@ -76,12 +88,23 @@ def _is_possible(spec: Mapping[str, Any]) -> bool:
 
 
 def is_guard_default(spec: Mapping[str, Any]) -> bool:
-    """Return whether a task gets the guard by default, provided that its first model is not all zeros.
+    """Return whether a task gets the guard for all updates by default, unless its first model is all zeros.
 
     Noise makes a small member's updates long, and a Flower App must give the result of its own strategy.
     """
-    is_app = APP_DIGEST in json.loads(spec.get("config") or "{}")
-    return _is_possible(spec) and kind_of(spec["model"]["kind"]).is_trained and not (spec.get("privacy") or is_app)
+    return (
+        _is_possible(spec) and kind_of(spec["model"]["kind"]).is_trained and not (spec.get("privacy") or _is_app(spec))
+    )
+
+
+def _lacks_bound(spec: Mapping[str, Any]) -> bool:
+    """Return whether a task needs a guard that stops a diverged update, because its trained weights are wide."""
+    is_wide = isinstance(spec["quantisation"], dict) and spec["quantisation"].get("wide") == ALL_WIDE
+    return is_wide and _is_possible(spec) and not _is_app(spec)
+
+
+def _is_app(spec: Mapping[str, Any]) -> bool:
+    return APP_DIGEST in json.loads(spec.get("config") or "{}")
 
 
 def _fraction_bits(spec: Mapping[str, Any]) -> int | None:

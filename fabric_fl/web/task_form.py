@@ -39,6 +39,7 @@ from fabric_fl.tasks.taskfields import (
     with_defaults,
 )
 from fabric_fl.tasks.taskfile import GROUPS, TaskDraft
+from fabric_fl.tasks.value_range import with_range
 from fl_chaincode import canonical
 from fl_chaincode.args import MAX_LIST
 from fl_chaincode.caller import Caller
@@ -177,7 +178,9 @@ def draft_from_form(
     spec["model"], initial = described.encoded()
     if not rule:
         spec["aggregation"] = default_rule(described.kind, terms, is_built=True, has_noise=False)
-    return TaskDraft(with_guard(_completed(spec), initial, guard), initial, defaults=_omitted(spec))
+    completed = _completed(spec)
+    completed["quantisation"] = with_range(completed, initial, is_named=False)
+    return TaskDraft(with_guard(completed, initial, guard), initial, defaults=_omitted(spec))
 
 
 def _completed(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -197,12 +200,15 @@ def _copy(
     spec: dict[str, Any], like: Mapping[str, Any], guard: bool | None, blob: Callable[[Task], bytes] | None
 ) -> TaskDraft:
     """Return the draft of a task that starts from the first model of the task `like`."""
-    if blob is None:  # A dry run needs no true lengths.
+    if blob is None:  # A dry run needs no true lengths, and no range.
         has_guard = is_guard_default(spec) if guard is None else guard
         spec.pop("guard", None)
+        spec["quantisation"] = {name: value for name, value in spec["quantisation"].items() if name != "wide"}
         return TaskDraft(spec | ({"guard": {"v": GUARD_RULE, "first": [1, 1]}} if has_guard else {}), b"")
     initial = blob(Task.from_json(like))
     spec |= {"server": with_statistics(spec, initial)[0]}
+    if "wide" in spec["quantisation"]:  # The copy's rule may allow none.
+        spec["quantisation"] = with_range(spec, initial, is_named=False)
     return TaskDraft(with_guard(spec, initial, guard, like.get("guard", {}).get("usual")), initial)
 
 
@@ -237,7 +243,7 @@ def _guard_choice(task: Mapping[str, Any]) -> str:
     """Return the form's choice that gives a copy the guard if the task has it; "" leaves it to the default."""
     if not task.get("guard"):
         return "" if task.get("masking") else "off"
-    return "" if is_guard_default(task) and all(task["guard"]["first"]) else "on"
+    return "" if "only" in task["guard"] or (is_guard_default(task) and all(task["guard"]["first"])) else "on"
 
 
 def _training_settings(values: Mapping[str, str], like: dict[str, Any]) -> dict[str, Any]:

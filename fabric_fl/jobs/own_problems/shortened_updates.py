@@ -14,12 +14,14 @@ import numpy as np
 
 from fabric_fl.aggregation import Tensors
 from fabric_fl.aggregation.quantisation import quantisation_for
-from fabric_fl.aggregation.sizes import USUAL_BOUND
+from fabric_fl.aggregation.usual_range import USUAL_BOUND
+from fabric_fl.aggregation.wide import WideTensors
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.notices import Notice, Notify
 from fabric_fl.reporting.problems import TaskProblem
 from fabric_fl.tasks.taskfields import DEFAULT_RULE
 from fl_chaincode.records import Task
+from fl_chaincode.specification import ALL_WIDE, WIDE_FACTOR
 from hlf.osutil.json_files import json_object, read_cache, write_json
 
 _ROUNDS = 3
@@ -32,11 +34,14 @@ class ShortenedUpdates:
     def __init__(self, private: Path, task: Task) -> None:
         self._path = private / task.id / "shortened.json"
         self._task = task
-        self._limit = task.quantisation.bound * 2.0**-task.quantisation.f
+        self._is_wide = task.quantisation.wide == ALL_WIDE
+        self._limit = task.quantisation.bound * 2.0**-task.quantisation.f * (WIDE_FACTOR if self._is_wide else 1)
         self._norm = float(task.aggregation.norm or "inf")
 
     def note(self, number: int, delta: Tensors, notify: Notify) -> None:
         """Record the update for model `number`, and notify the user if it makes the problem appear."""
+        if not self._is_wide:  # The limit is then that of the trained weights.
+            delta = WideTensors(self._task.quantisation.wide, delta.layout).without(delta)
         if not self._is_shortened(delta):
             self._path.unlink(missing_ok=True)
             return
@@ -56,7 +61,7 @@ class ShortenedUpdates:
         largest, length = map(max, zip(*sizes, strict=True))
         limits, settings = [], []
         if largest > self._limit:
-            limits.append(f"each weight's change to ±{self._limit:g}")
+            limits.append(f"each weight's change to ±{self._limit:.7g}")
             settings.append(quantisation_for(largest))
         if length > self._norm:
             limits.append(f"an update's length to {self._norm:g}")

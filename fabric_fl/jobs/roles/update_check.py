@@ -10,7 +10,7 @@ from fabric_fl.jobs.revocation import RevocationCheck
 from fabric_fl.jobs.roles.trainer_check import TrainerCheck
 from fabric_fl.learning import TrainingTask, TrainResult
 from fabric_fl.learning.keras.batch_normalisation import learns_statistics
-from fabric_fl.learning.quantisation_check import require_representable
+from fabric_fl.learning.quantisation_check import require_precision, require_range
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import SkippedRound
 from fabric_fl.learning.trainer_checks import evaluate_and_validate, require_change
@@ -59,14 +59,15 @@ class UpdateCheck:
 
     def _require_representable(self, j: int, training: TrainingTask, model: ModelBlob, result: TrainResult) -> None:
         context = self._context
+        if CLIPPED_UPDATE in waived(context.options.accept):
+            return
         organisation = getattr(context.trainer, "own_code_of", None)
-        # Other built-in training often recovers from a clipped update, but a clipped variance spoils each prediction.
-        is_checked = organisation or learns_statistics(training.kind, training.architecture)
-        if is_checked and CLIPPED_UPDATE not in waived(context.options.accept):
-            caller = f"`fit` of {organisation}" if organisation else "training"
-            statistics = context.statistics_in(result.delta.names)
-            data = context.participation.data.sources.data
-            require_representable(context.task, j, model, result.delta, caller, self._holdout_loss, statistics, data)
+        caller = f"`fit` of {organisation}" if organisation else "training"
+        statistics = context.statistics_in(result.delta.names)
+        if organisation or kind_of(training.kind).is_trained:
+            require_range(context.task, result.delta, caller, statistics)
+        if organisation or learns_statistics(training.kind, training.architecture):
+            require_precision(context.task, j, model, result.delta, caller, self._holdout_loss, statistics)
 
     def _holdout_loss(self, model: ModelBlob) -> float:
         return evaluate_and_validate(self._context.trainer, self._context.training, model)["loss"]

@@ -11,7 +11,7 @@ import fabric_fl as fl
 from fabric_fl.aggregation import Tensors
 from fabric_fl.learning import DataError, ModelError
 from fabric_fl.learning.errors import TrainerError
-from fabric_fl.learning.quantisation_check import require_representable
+from fabric_fl.learning.quantisation_check import require_precision, require_range
 
 ONE = {"examples": 5}
 
@@ -192,14 +192,21 @@ def without_holdout(model):
 def check(tmp_path, changes, number=1, loss_of=without_holdout, **fields):
     task = OwnTask(tmp_path, {"slope": np.zeros(1), "height": np.zeros(1)}, **fields)
     delta = Tensors(dict(zip(task.initial.tensors.names, np.array(changes, "f4")[:, None], strict=True)))
-    require_representable(task.record, number, task.initial, delta, "`fit`", loss_of)
+    require_range(task.record, delta, "`fit`")
+    require_precision(task.record, number, task.initial, delta, "`fit`", loss_of)
 
 
 @pytest.mark.parametrize(
     ("changes", "fields", "said", "advice"),
     [
-        ([1, -65], {}, "the array 'height' by 65, and the task would clip that to 64", '"f": 19'),
-        ([1, 2e7], {"quantisation": {"f": 8}}, "clip that to 4.1943e.06", '"f": 1,'),
+        ([1, -2e6], {}, "the array 'height' by 2e.06, and the task would clip that to 1048576", '"f": 5'),
+        (
+            [1, -65],
+            {"quantisation": {"f": 24}},
+            "the array 'height' by 65, and the task would clip that to 64",
+            '"f": 19',
+        ),
+        ([1, 2e7], {"quantisation": {"f": 8}}, "clip that to 4194304", '"f": 1,'),
         ([1, 65], {"aggregation": {"rule": "norm-bound", "norm": 100}}, "clip", '"f": 19'),
         ([1e9, 1], {}, "the array 'slope' by 1e.09", "No `quantisation` of a task fits"),
         ([2e-8, 1e-9], {}, "'slope' by at most 2e-08, which the task rounds to 0, like the whole", '"f": 51'),
@@ -216,7 +223,7 @@ def test_an_update_that_would_be_clipped_or_vanish_is_rejected(tmp_path, changes
 @pytest.mark.parametrize(
     ("changes", "fields", "is_warned"),
     [
-        ([64, -64], {}, False),
+        ([2**20, -(2**20)], {}, False),
         ([1, 500], {"aggregation": {"rule": "norm-bound", "norm": 4}}, False),
         ([1, 500], {"quantisation": {"bound": 2**24}}, False),
         ([1e-4, 1e-4], {"quantisation": {"f": 8}}, True),

@@ -15,6 +15,7 @@ from fabric_fl.ledger import LedgerRefused, client
 from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.reporting.series_names import newest_of
 from fabric_fl.tasks.arguments import draft_of
+from fabric_fl.tasks.guard_choice import choice_in
 from fabric_fl.tasks.notices import APP_DIGEST
 from fabric_fl.tasks.replace import replace_task
 from fabric_fl.tasks.resolve import resolve
@@ -46,17 +47,18 @@ def drafted(model=MODEL, **fields):
         (MODEL, {"bits": 8, "server": {"step": "fedyogi"}}, True),
         (MODEL, {"guard": False}, False),
         (MODEL, {"masking": True}, False),
-        (MODEL, {"aggregation": {"rule": "none"}}, False),
+        (MODEL, {"aggregation": {"rule": "none"}}, "wide"),
         (MODEL, {"aggregation": {"rule": "none"}, "guard": True}, True),
         (MODEL, {"config": {APP_DIGEST: "x"}}, False),
-        (NETWORK, NOISE, False),
+        (NETWORK, NOISE, "wide"),
         (NETWORK, NOISE | {"guard": True}, True),
-        (ZEROS, {}, False),
+        (ZEROS, {}, "wide"),
+        (ZEROS, {"bits": 8}, False),
         (ZEROS, {"guard": True}, True),
     ],
 )
 def test_the_guard_is_the_default_of_plain_training_and_the_creator_decides_otherwise(model, fields, has_guard):
-    assert ("guard" in drafted(model, **fields).spec) == has_guard
+    assert choice_in(drafted(model, **fields).spec) == has_guard
 
 
 def test_the_guard_has_the_first_models_lengths_and_leaves_the_other_fields_as_they_were():
@@ -111,7 +113,7 @@ def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_pa
     )
     unguarded, first, second = replaced(zeros), replaced(NETWORK), replaced(other)
 
-    assert (unguarded.guard, second.id) == (None, "filed-3")
+    assert (unguarded.guard.only, first.guard.only, second.id) == ("wide", None, "filed-3")
     assert first.guard.first != second.guard.first == tuple(drafted(other).spec["guard"]["first"])
 
 

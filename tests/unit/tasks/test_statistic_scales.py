@@ -1,4 +1,4 @@
-"""Large running statistics get their own scale, and the trained weights keep theirs."""
+"""Under a named quantisation, large running statistics get their own scale, and the trained weights keep theirs."""
 
 import ast
 import re
@@ -34,14 +34,16 @@ def evaluate(model, _data):
     return {"loss": float(np.mean(np.abs(model["running_var"] - MEAN_VARIANCE)))}
 
 
-def train(network, task, first=None, feature=0, **fields):
+def train(network, task, first=None, **fields):
     first = first or pretrained()
+    fields = {"quantisation": USUAL} | fields
     created = network["North"].create_task(task, fl.weights_of(first, statistics=["running_*"]), **fields)
-    data = {name: np.full((size, 1), feature) for name, size in SIZES.items()}
+    data = {name: np.zeros((size, 1)) for name, size in SIZES.items()}
     return created, network.train(task, data, holdout=data, model=first, fit=fit, evaluate=evaluate)
 
 
 def quantisation(tmp_path, model, **fields):
+    fields = {"quantisation": USUAL} | fields
     return OwnTask(tmp_path, model, {"statistics": list(model)[1:]}, **fields).record.quantisation.to_json()
 
 
@@ -86,15 +88,8 @@ def test_scores_are_those_of_a_task_with_one_coarse_scale(tmp_path, rule):
     assert max(map(abs, own.values())) > 10_000
 
 
-@pytest.mark.parametrize(
-    ("variance", "fields", "cause"),
-    [
-        (1, {"feature": 90}, "unscaled columns"),
-        (1, {"feature": 2}, "from scratch"),
-        (20_000, {"quantisation": USUAL | {"statistics": []}}, "pretrained networks"),
-    ],
-)
-def test_the_error_about_the_range_names_a_setting_that_fits_and_the_cause(tmp_path, variance, fields, cause):
+@pytest.mark.parametrize(("variance", "fields"), [(1, {}), (20_000, {"quantisation": USUAL | {"statistics": []}})])
+def test_the_error_about_the_range_names_a_setting_that_fits(tmp_path, variance, fields):
     with network_in_memory(tmp_path, []) as network:
         with pytest.raises(fl.FabricFLError, match="running_var") as raised:
             train(network, "t", pretrained(variance), rounds=1, **fields)
@@ -102,17 +97,16 @@ def test_the_error_about_the_range_names_a_setting_that_fits_and_the_cause(tmp_p
         setting = ast.literal_eval(re.search(r"`quantisation=(.*?)`", remedy)[1])
         _, result = train(network, "u", pretrained(variance), rounds=1, quantisation=setting)
 
-    assert re.findall("unscaled columns|from scratch|pretrained networks", remedy) == [cause]
     assert setting["f"] == 24
     assert result.model["running_var"] == pytest.approx((variance + np.array(MEAN_VARIANCE)) / 2, abs=1e-3)
 
 
 @pytest.mark.parametrize("fields", [{}, {"quantisation": USUAL, "guard": True}])
-def test_a_repeated_call_matches_a_task_that_was_created_without_scales(tmp_path, monkeypatch, fields):
+def test_a_repeated_call_matches_a_task_that_was_created_without_scales_and_wide_tensors(tmp_path, monkeypatch, fields):
     model = fl.weights_of(pretrained(), statistics=["running_*"])
     with network_in_memory(tmp_path, []) as network:
         with monkeypatch.context() as earlier_release:
-            earlier_release.setattr(taskfile, "with_scales", lambda spec, _: spec["quantisation"])
+            earlier_release.setattr(taskfile, "with_range", lambda spec, _, is_named: spec["quantisation"])
             first = network["North"].create_task("t", model, **fields)
 
         assert network["North"].create_task("t", model, **fields) == first
@@ -127,14 +121,14 @@ def test_a_tiny_variance_beside_large_ones_gets_a_warning_unless_its_channel_is_
 ):
     first = pretrained() | {"running_var": np.float32([5000, 5000, small])}
     with network_in_memory(tmp_path, [], names=["North"]) as network:
-        network["North"].create_task("t", fl.weights_of(first, statistics=["running_*"]), rounds=1)
+        network["North"].create_task("t", fl.weights_of(first, statistics=["running_*"]), rounds=1, quantisation=USUAL)
         halving = lambda model, _: model | {"w": model["w"] + 1, "running_var": model["running_var"] / 2}  # noqa: E731
         network["North"].train("t", model=first, fit=halving, examples=1)
 
     assert ("can spoil the small ones" in caplog.text) == is_warned
 
 
-@pytest.mark.parametrize("fields", [{}, {"quantisation": USUAL | {"statistics": []}}])
+@pytest.mark.parametrize("fields", [{}, {"quantisation": USUAL}, {"quantisation": USUAL | {"statistics": []}}])
 def test_a_continuing_task_keeps_the_scales_or_their_absence(tmp_path, fields):
     with network_in_memory(tmp_path, [], names=["North"]) as network:
         first = network["North"].create_task(

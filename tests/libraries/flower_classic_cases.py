@@ -1,6 +1,5 @@
 """An app with Flower's classic API, from its folder or as objects, gives what Flower's own server gives."""
 
-import re
 import runpy
 import threading
 from pathlib import Path
@@ -84,7 +83,6 @@ def test_models_checkpoints_and_histories_are_flowers(tmp_path, caplog, written,
     assert sum(score.payment for score in result.scores.values()) > 9_000
     assert {"loss", "accuracy"} <= result.history[-1].keys()
     assert "only while no reply sets `late`" in caplog.text
-    assert caplog.text.count("`evaluate` also gets trial models") == 1
     assert ("what the creator's `get_parameters` returns" in caplog.text) is (written.get("options") == "")
 
 
@@ -122,10 +120,9 @@ def test_a_dropped_reply_is_reported_and_a_client_without_evaluate_gives_no_scor
     ]
     assert np.array_equal(np.load("checkpoint-2.npy"), result.model[0])
     assert "the ClientApp does not evaluate" in caplog.text
-    assert "trial models" not in caplog.text
 
 
-def test_the_remedy_for_trial_models_leaves_evaluate_only_the_global_ones(tmp_path, caplog):
+def test_without_scores_evaluate_gets_only_the_global_models(tmp_path):
     noting = (
         "        errors = ",
         "        np.save(f'seen-{parameters[0].tobytes().hex()}', parameters[0])\n        errors = ",
@@ -141,10 +138,7 @@ def test_the_remedy_for_trial_models_leaves_evaluate_only_the_global_ones(tmp_pa
         return seen - models - {(0, 0, 0, 0)}
 
     assert trial_models()
-    remedy = re.search(r'trial models.*`--fields "(.*?)"`', caplog.text)[1]
-    caplog.clear()
-    assert not trial_models(**parse_settings(remedy))
-    assert "trial models" not in caplog.text
+    assert not trial_models(**parse_settings("scoring.rule='none'"))
 
 
 def test_a_trained_integer_array_is_reported(tmp_path):

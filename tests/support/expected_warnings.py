@@ -7,6 +7,7 @@ from fabric_fl.notices.codes import GROUPS
 _WITHOUT_MASKS = (
     "early-stopping/stop.py",
     "examples/digits.py",
+    "examples/flower_script.py",
     "examples/own_keras.py",
     "examples/own_loop.py",
     "examples/own_pytorch.py",
@@ -23,7 +24,6 @@ _WITHOUT_MASKS = (
 )
 EXPECTED = {program: {"NOT-MASKED"} for program in _WITHOUT_MASKS} | {
     "examples/fashion.py": {"NOT-MASKED", "EQUAL-RECORDS"},  # The test's made-up images repeat.
-    "examples/flower_script.py": {"NOT-MASKED", "FLOWER-TRIAL-MODELS"},
     "guard/unscaled.py": {"NOT-MASKED", "LEFT-OUT"},
     "mistakes/mistake.py": {"MISFIT"},
     "tutorial-keras/mistake.py": {"HARMFUL", "MISFIT"},

@@ -3,6 +3,7 @@
 import copy
 import re
 import sys
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -39,16 +40,41 @@ def step(net, job, rate=0.1):
 
 
 def in_training_mode(net, job):
-    step(net.train(), job)
+    for layer in net.modules():
+        layer.training = True
+    step(net, job)
 
 
 def codes(caplog):
     return re.findall(r"FL-WARN-(?!NOT-MASKED)[A-Z-]+", caplog.text)
 
 
+def after_train(net, job):
+    step(net.train(), job)
+
+
+def in_a_copy(net, job):
+    after_train(best := copy.deepcopy(net), job)
+    return best
+
+
+@pytest.mark.parametrize("fit", [after_train, in_a_copy])
+@pytest.mark.parametrize("normalisation", [lambda: nn.BatchNorm1d(4), lambda: nn.utils.spectral_norm(nn.Linear(4, 4))])
+def test_a_frozen_normalisation_stays_in_evaluation_mode_throughout_fit(tmp_path, caplog, fit, normalisation):
+    net, expected, original = build(normalisation), build(normalisation).eval(), nn.Module.train
+    step(expected, SimpleNamespace(data=DATA))
+
+    OwnTask(tmp_path, net).update(DATA, model=net, fit=fit)
+
+    assert torch.equal(net.head.weight, expected.head.weight)
+    assert not codes(caplog)
+    assert nn.Module.train is original
+    assert net.train().backbone[1].training
+
+
 def test_a_frozen_backbone_in_training_mode_is_a_problem_until_it_is_corrected(tmp_path, caplog):
     def corrected_in_round_two(net, job):
-        net.train().backbone.train(job.round == 1 or job.organisation == "North")
+        net.backbone[1].training = job.round == 1 or job.organisation == "North"
         step(net, job)
 
     with network_in_memory(tmp_path, []) as network:
@@ -124,16 +150,17 @@ def test_sending_the_statistics_works_with_a_trainer_that_sets_the_mode(tmp_path
     task, net = OwnTask(tmp_path / "sent", build(), {"send": ["*running_*"]}), build()
     update = dict(zip(task.names, task.update(DATA, model=net, fit=fit).delta.arrays(), strict=True))
 
-    assert codes(caplog).count(FROZEN) == 1
+    assert FROZEN not in codes(caplog)
     assert -update["backbone.1.running_mean"] == pytest.approx(net.backbone[1].running_mean.numpy())
     assert update["backbone.1.running_mean"].all()
 
 
-def test_a_fit_in_a_described_task_gets_the_same_warning(caplog):
+@pytest.mark.parametrize(("fit", "expected"), [(after_train, []), (in_training_mode, [FROZEN])])
+def test_a_fit_in_a_described_task_is_treated_alike(caplog, fit, expected):
     described = describe_torch_model(build(), LOSS, (4,), trained=("head.*",))
-    TorchTrainer(DATA, model=build(), fit=in_training_mode).train(task_of(described).for_round(1), described.initial, 1)
+    TorchTrainer(DATA, model=build(), fit=fit).train(task_of(described).for_round(1), described.initial, 1)
 
-    assert codes(caplog) == [FROZEN]
+    assert codes(caplog) == expected
 
 
 class Records(Dataset):

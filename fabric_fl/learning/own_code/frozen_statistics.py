@@ -1,7 +1,8 @@
 """Report a user's `fit` that runs a frozen normalisation in training mode.
 
-The layer then normalises by each batch, and moves its statistics to match. Updates do not contain these, so the global
-model predicts with other statistics than its trained layers have learnt with.
+`train()` spares such a layer, but own code can still set its `training`, or ignore that. The layer then normalises by
+each batch, and moves its statistics to match. Updates do not contain these, so the global model predicts with other
+statistics than its trained layers have learnt with.
 """
 
 from __future__ import annotations
@@ -29,8 +30,8 @@ def advice(array: str) -> str:
     name = array.rpartition(".")[2]
     pattern = "*running_*" if name.startswith("running_") else f"*{name[:-1]}[uv]"
     return (
-        "Call `eval()` of the frozen layers after each `train()`. Or let the creator send their statistics, with "
-        f'`weights_of(model, send=["{pattern}"])`, which also works with Hugging Face\'s `Trainer` and Lightning.'
+        "Do not set its `training` yourself, and let your own layer follow that attribute. Or let the creator send "
+        f'its statistics, with `weights_of(model, send=["{pattern}"])`.'
     )
 
 

@@ -1,9 +1,12 @@
-"""Check that a user's `fit` leaves a PyTorch module's frozen tensors as they are, without keeping a copy of them."""
+"""Keep a PyTorch module's frozen tensors as they are during a user's `fit`, and check that without a copy of them."""
 
 from __future__ import annotations
 
+import secrets
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import ExitStack, contextmanager
+from functools import wraps
 from typing import Any
 
 from fabric_fl.learning.own_code.roles import Part, is_running_statistic
@@ -13,6 +16,54 @@ _MOVED_BY_FORWARD = ("running_mean", "running_var", "weight_u", "weight_v", "._u
 """The small buffers of batch and spectral normalisation, which change in training mode even if the layer is frozen."""
 _NEGLIGIBLE_FOR_STATISTICS, _NEGLIGIBLE_FOR_VECTORS = 1e-3, 0.1
 """Relative changes that do not matter. A spectral norm moves only with the square of its vectors' change."""
+
+
+_MARK = "_fabric_fl_frozen_in"
+"""The attribute that marks a frozen normalisation during one `fit`. It passes to the copies that `fit` makes."""
+_running_fits: set[str] = set()
+_restore_train = ExitStack()
+
+
+@contextmanager
+def frozen_in_evaluation(net: Any, frozen: Iterable[str]) -> Iterator[None]:
+    """Keep the normalisations with these frozen tensors in evaluation mode in a block, whatever calls `train()`.
+
+    In training mode, the other layers would learn with statistics that the global model does not have.
+    """
+    owners = {name.rpartition(".")[0] for name in frozen if name.endswith(_MOVED_BY_FORWARD)}
+    layers = [layer for name, layer in net.named_modules() if name in owners]
+    if not layers:
+        yield
+        return
+    if not _running_fits:  # The bodies of two loops over `rounds` can overlap.
+        _replace_train()
+    _running_fits.add(fit := secrets.token_hex(8))
+    for layer in layers:
+        vars(layer)[_MARK] = fit
+        layer.training = False
+    try:
+        yield
+    finally:
+        for layer in layers:
+            vars(layer).pop(_MARK, None)
+        _running_fits.remove(fit)
+        if not _running_fits:
+            _restore_train.close()
+
+
+def _replace_train() -> None:
+    """Let `train()` of all modules spare the marked layers. A hook would stay in the copies and files of the user."""
+    original = torch.nn.Module.train
+
+    @wraps(original)
+    def train(self: Any, mode: bool = True) -> Any:
+        original(self, mode)
+        if vars(self).get(_MARK) in _running_fits:
+            self.training = False
+        return self
+
+    _restore_train.callback(setattr, torch.nn.Module, "train", original)
+    setattr(torch.nn.Module, "train", train)  # noqa: B010 - Type checkers reject the assignment.
 
 
 def watch_tensor(net: Any, before: Part, on_moved: Callable[[str], None]) -> Callable[[Part], bool]:

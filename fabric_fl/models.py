@@ -99,6 +99,12 @@ class CommittedModels:
         if len(self._records) > self._task.horizon_rounds + _EXTRA_CACHED_RECORDS:
             del self._records[min(number for number in self._records if number not in (0, record.j))]
 
+    def newest_known(self) -> CommittedModel:
+        """Fetch the newest model whose record is cached, or else the initial one, without asking the ledger."""
+        number = max(self._records, default=0)
+        digest = self._records[number].digest if number else self._task.model.initial
+        return CommittedModel(self._task, number, digest, self.read(number))
+
     def layout(self, number: int) -> Layout:
         """Return the tensor names and shapes that all models of the task share; the first call reads model `number`.
 

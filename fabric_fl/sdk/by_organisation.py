@@ -11,6 +11,7 @@ from fabric_fl.ledger.display_names import listed
 from fabric_fl.notices import warn
 from fabric_fl.sdk.callback import Callback
 from fabric_fl.sdk.errors import UnknownNameError
+from fabric_fl.sdk.own_object import BORROWED
 
 logger = logging.getLogger(__name__)
 
@@ -52,6 +53,19 @@ def options_by_organisation(
                     _own_model(item, options, data.get(name)) if option == "model" and is_shared else item
                 )
     return own
+
+
+def mark_borrowed_models(
+    options: Mapping[str, Any], own: Mapping[str, dict[str, Any]], name_of: Callable[[str], str]
+) -> None:
+    """Spare each `model` the global weights at the end, unless it was given to that organisation alone."""
+    from fabric_fl.learning.own_code.models import is_builder
+
+    given = list((_by_name("model", options.get("model"), name_of) or {}).values())
+    for chosen in own.values():
+        model = chosen.get("model")
+        if model is not None and not is_builder(model) and sum(model is each for each in given) != 1:
+            chosen[BORROWED] = True
 
 
 def mark_shared_model(model: Any, own: Mapping[str, dict[str, Any]], name_of: Callable[[str], str]) -> None:

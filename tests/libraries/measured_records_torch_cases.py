@@ -7,7 +7,7 @@ from network_in_memory import network_in_memory
 from torch.utils.data import DataLoader, TensorDataset
 
 import fabric_fl as fl
-from fabric_fl.learning.own_code.examples import count_events, has_false_length
+from fabric_fl.learning.own_code.examples import count_events
 
 X, Y = torch.arange(62.0).reshape(31, 2) / 62, (torch.arange(31) < 4).long()
 
@@ -37,22 +37,3 @@ def test_one_more_record_in_a_loader_waits(tmp_path, is_own_code):
 
     assert first == second
     assert count_events(loaders["of-31"]) == 4
-
-
-def test_an_own_holdout_of_tensors_is_counted_only_if_it_holds_records():
-    x, y = torch.zeros(12, 3), torch.zeros(12)
-
-    assert not has_false_length(OwnHoldout(list(zip(x, y, strict=True))))
-    assert has_false_length(OwnHoldout(list(zip(x.split(4), y.split(4), strict=True))))
-    assert has_false_length(OwnHoldout(DataLoader(TensorDataset(x, y), batch_size=4, shuffle=True)))
-
-
-class OwnHoldout:
-    def __init__(self, items):
-        self.items = items
-
-    def __len__(self):
-        return len(self.items)
-
-    def __iter__(self):
-        return iter(self.items)

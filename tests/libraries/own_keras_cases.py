@@ -3,6 +3,8 @@
 import pytest
 from first_keras import FirstKerasChecks, train_drawn_model
 from keras_programs import IN_TURN, ONE_WEIGHT_EACH, KerasProgramChecks, compiled, records_by_round
+from keras_settings import FAR, KerasSettingsChecks
+from network_in_memory import network_in_memory
 from own_keras import OwnKerasChecks
 from own_tasks import OwnTask
 from soaking import times
@@ -21,6 +23,27 @@ class TestKeras3(OwnKerasChecks):
 
 class TestFirstProgram(FirstKerasChecks, KerasProgramChecks):
     pass
+
+
+class TestSettings(KerasSettingsChecks):
+    pass
+
+
+def test_keras_fit_trains_a_compiled_model_whose_description_would_give_other_outputs(keras, tmp_path, caplog):
+    model = keras.Sequential([keras.Input((1,)), keras.layers.Dense(3, "hard_sigmoid"), keras.layers.Dense(1)])
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        me = network["North"]
+        described = me.create_task("described", model, loss="mse", masking=False)
+        assert caplog.text.count("FL-WARN-KERAS-VERSION") == 1
+        model.compile(keras.optimizers.SGD(0.1), "mse")
+
+        task = me.create_task("task", model, rounds=1, learning_rate=0.1, masking=False)
+        result = me.train("task", FAR, model=model)
+
+        assert (described.model.kind, task.model.kind) == ("keras", "weights")
+        assert caplog.text.count("FL-WARN-KERAS-VERSION") == 1
+        assert result.model.predict_on_batch(FAR[0]) == pytest.approx(model.predict_on_batch(FAR[0]))
+        assert me.create_task("described", model, masking=False) == described
 
 
 @pytest.mark.soak

@@ -243,15 +243,63 @@ class Filtered(nn.Module):
         return self.head(torch.fft.irfft(torch.fft.rfft(x) * self.spectrum))
 
 
-def test_a_complex_weight_may_stay_constant_or_be_local_but_is_not_sent(tmp_path):
-    task = OwnTask(tmp_path, Filtered())
-    task.update((X, Y), model=Filtered, fit=lambda net, _: step(net.head))
-    OwnTask(tmp_path / "local", Filtered(), {"local": ["spectrum"]}).rounds(2, (X, Y), model=Filtered, fit=fit)
+@pytest.mark.parametrize("training", [{}, {"algorithm": "fedprox", "mu": 0.1}])
+def test_a_complex_parameter_trains_as_in_one_process(tmp_path, training):
+    def with_penalty(net, job):
+        assert job.penalty() == 0
+        step(net)
 
-    with pytest.raises(TrainerError, match="has changed spectrum, which is complex"):
-        task.update((X, Y), model=Filtered, fit=fit)
-    with pytest.raises(ModelError, match="spectrum is complex"):
-        fl.weights_of(Filtered(), send=["spectrum"])
+    net = Filtered()
+    expected = copy.deepcopy(net)
+    step(expected)
+    step(expected)
+    with network_in_memory(tmp_path, []) as network:
+        network["North"].create_task("task", fl.weights_of(net), rounds=2, training=training)
+        result = network.train("task", DATA, holdout=DATA, model=net, fit=with_penalty, evaluate=loss_of)
+
+    assert expected.spectrum.imag.abs().max() > 1e-4
+    torch.testing.assert_close(result.model.spectrum, expected.spectrum)
+
+
+def loss_of(net, data):
+    return nn.functional.cross_entropy(net(data[0]), data[1]).item()
+
+
+def test_a_complex_parameter_gets_neither_noise_nor_a_described_task(tmp_path):
+    assert "spectrum is complex" in fl.weights_of(Filtered()).noise_obstacle
+    with network_in_memory(tmp_path, []) as network, pytest.raises(ModelError, match=r"(?s)is complex.*weights_of"):
+        network["North"].create_task("task", Filtered(), input=4, loss=nn.CrossEntropyLoss())
+
+
+@pytest.mark.parametrize("is_described", [False, True])
+@pytest.mark.parametrize("error", [KeyError, KeyboardInterrupt])
+def test_the_module_has_the_newest_global_model_after_an_exception(tmp_path, is_described, error):
+    def failing(net, job):
+        step(net)
+        if job.round == 2:
+            raise error
+
+    net, expected = build(), build()
+    step(expected)
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        first = {"model": net, "input": 4, "loss": nn.CrossEntropyLoss()} if is_described else {}
+        network["North"].create_task("task", **first or {"model": fl.weights_of(net)}, rounds=3, masking=False)
+        with pytest.raises(error):
+            network["North"].train("task", (X, Y), model=net, fit=failing)
+
+    torch.testing.assert_close(list(net.parameters()), list(expected.parameters()))
+
+
+@pytest.mark.parametrize(("named", "sizes"), [(None, [40] * 3), (16, [16] * 7 + [8])])
+def test_a_loader_keeps_its_batch_size_in_the_built_in_loop_unless_one_is_named(tmp_path, named, sizes):
+    net, seen = build(), []
+    with network_in_memory(tmp_path, [], names=["North"]) as network:
+        me = network["North"]
+        me.create_task("task", net, input=4, loss=nn.CrossEntropyLoss(), rounds=1, batch_size=named, masking=False)
+        net.register_forward_pre_hook(lambda layer, inputs: seen.append(len(inputs[0])) if layer.training else None)
+        me.train("task", DataLoader(TensorDataset(X, Y), 40), model=net)
+
+    assert seen[-len(sizes) :] == sizes
 
 
 @pytest.mark.parametrize("processes", [1, 2])

@@ -8,6 +8,7 @@ from __future__ import annotations
 import threading
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
+from dataclasses import replace
 from functools import partial
 from typing import Any
 
@@ -91,7 +92,7 @@ class KerasTrainer(BaseTrainer):
                 require_dp_sgd_support(task, keras_3().config.backend())
             _, labels, *_ = next(iter(self._training_arrays(task.max_examples).values()))
             warn_of_large_target(task.loss, labels)
-            self._data.warn_of_batches(task.batch_size)
+            self._data.warn_of_batches(task)
             if self._holdout is not None:
                 if without_state(task.architecture) is not None:
                     raise ModelError(
@@ -118,7 +119,8 @@ class KerasTrainer(BaseTrainer):
             if self._data.read_again(seed):
                 clients = self._training_arrays(task.max_examples)
             for name, arrays in clients.items():
-                self._train_one_client(network, task, model, arrays, client_seed(seed, name))
+                own = replace(task, batch_size=task.batch_size_for(self._data.batch_size(name)))
+                self._train_one_client(network, own, model, arrays, client_seed(seed, name))
                 after = network.get_weights()
                 if not all(np.isfinite(array).all() for array in after):
                     raise TrainingError("training diverged: the weights are not finite any more")

@@ -15,12 +15,33 @@ from fabric_fl.learning.tff.unwrap import is_from
 def as_array(value: Any) -> Array:
     """Convert a tensor of any library to a numpy array. Narrow floats, such as bfloat16, become float32."""
     if is_from(value, "torch"):
-        value = value.detach().cpu()
+        value = value.detach().cpu().resolve_conj().resolve_neg()
         return np.asarray((value.float() if value.is_floating_point() and value.element_size() < 4 else value).numpy())
     if _is_jax_key(value):
         value = sys.modules["jax"].random.key_data(value)
     array = np.asarray(value.numpy() if hasattr(value, "numpy") else value)
     return array.astype(np.float32) if array.dtype.name.startswith(("bfloat", "float8")) else array
+
+
+def is_complex(value: Any) -> bool:
+    """Return whether a number, or a tensor of any library, has a complex type."""
+    return isinstance(value, complex) or "complex" in str(getattr(value, "dtype", ""))
+
+
+def as_pairs(value: Any) -> Array:
+    """Return a tensor's real and imaginary parts along a new last axis, which is how a task holds complex weights."""
+    array = as_array(value)
+    return np.stack([array.real, array.imag], axis=-1)
+
+
+def from_pairs(pairs: Array) -> Array:
+    """Return the complex array whose parts `as_pairs` has returned."""
+    return np.asarray(pairs[..., 0] + 1j * pairs[..., 1], np.result_type(pairs, np.complex64))
+
+
+def as_real(value: Any) -> Array:
+    """Return a tensor as a numpy array, and a complex one as pairs."""
+    return as_pairs(value) if is_complex(value) else as_array(value)
 
 
 def values_at(value: Any, positions: Array) -> Array:

@@ -26,7 +26,6 @@ logger = logging.getLogger(__name__)
 Watch = Callable[[Part], Callable[[Part], bool]]
 """Takes an array before `fit`, and returns a function that takes it afterwards and says whether it has changed."""
 
-COMPLEX_REMEDY = "Keep it as pairs of real numbers, and convert these where they are used, as with `view_as_complex`."
 _MOST_COUNTS = 1 << 20  # A larger integer array is no counter, so it need not be copied.
 _CHUNK = 1 << 20  # elements that are converted at a time
 _DIGITS = 4
@@ -178,12 +177,6 @@ def _untied(before: Sequence[Part], after: Sequence[Part]) -> set[int]:
 
 
 def _lost_change_error(caller: str, lost: Sequence[Part]) -> TrainerError:
-    if with_complex := [part for part in lost if "complex" in str(getattr(part.value, "dtype", ""))]:
-        return TrainerError(
-            f"{caller} has changed {names_of(with_complex)}, which is complex, and updates hold only real numbers",
-            remedy=f"{COMPLEX_REMEDY} Or keep it in each organisation, with `weights_of(model, "
-            f'local=["{with_complex[0].plain_name}"])`. Nothing was sent.',
-        )
     if lost[0].role is Role.VOCABULARY:
         remedy = "Adapt the layer before the task is created, to the same words in all organisations."
     elif lost[0].role is Role.TIED:

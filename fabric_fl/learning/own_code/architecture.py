@@ -54,6 +54,7 @@ class Architecture:
         integers: The type of each array in an update that holds integers or booleans, by its index.
         listing: The names of the arrays that are not sent, for a file's proof. Tasks of 0.5.0 or earlier have none.
         settings: The checksums of the settings of a Keras model's layers. Tasks of 0.7.0 or earlier have none.
+        pairs: Indices of the arrays in an update whose last axis has the two parts of complex numbers.
     """
 
     frozen: str = ""
@@ -66,6 +67,7 @@ class Architecture:
     integers: Mapping[int, str] = field(default_factory=dict)
     listing: Listing = field(default=(), compare=False)  # Keras names the arrays of the same model anew each time.
     settings: str = field(default="", compare=False)
+    pairs: tuple[int, ...] = ()
 
     def to_text(self) -> str:
         """Return this description as the JSON text that a task stores in its `architecture` field."""
@@ -81,8 +83,8 @@ class Architecture:
         """
         try:
             fields = json.loads(text)
-            statistics, doubles, local = (
-                tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles", "local")
+            statistics, doubles, local, pairs = (
+                tuple(map(int, fields.get(name, ()))) for name in ("statistics", "doubles", "local", "pairs")
             )
             unsent = tuple(map(_parse_unsent_array, fields.get("unsent", ())))
             frozen, checksums, settings = (str(fields.get(name, "")) for name in ("frozen", "checksums", "settings"))
@@ -90,7 +92,9 @@ class Architecture:
             chosen = {choice: tuple(map(str, patterns[choice])) for choice in CHOICES if choice in patterns}
             integers = {int(index): _parse_type(name).name for index, name in fields.get("integers", {}).items()}
             listing = parse_listing(fields.get("listing", ()))
-            return cls(frozen, statistics, doubles, unsent, checksums, chosen, local, integers, listing, settings)
+            return cls(
+                frozen, statistics, doubles, unsent, checksums, chosen, local, integers, listing, settings, pairs
+            )
         except (ValueError, TypeError, KeyError, AttributeError, OverflowError, RecursionError, SyntaxError) as error:
             raise ModelError(
                 f"the architecture is not one of `fabric_fl.weights_of`: {error}", code="FL-MODEL-SHAPE"

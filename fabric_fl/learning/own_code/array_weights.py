@@ -27,7 +27,7 @@ class ArrayLibrary(ModelLibrary):
     def arrays(self, model: Any) -> Mapping[str, Any]:
         """Return all that a model learns, as arrays by name; none if it gets them only in its first training.
 
-        Floating-point arrays are averaged.
+        Floating-point and complex arrays are averaged.
         """
 
     @abstractmethod
@@ -116,14 +116,14 @@ class ArrayWeights(Weights):
 def _classify_array(name: str, leaf: Any) -> Role:
     """Return the role of one of a model's arrays: trained weight, running statistic, or integer array.
 
-    Running statistics are recognised by name. Raise ModelError if the value is not an array of real numbers.
+    Running statistics are recognised by name. Raise ModelError if the value is not an array of numbers.
     """
     kind = as_array(leaf).dtype.kind if isinstance(leaf, Number) or hasattr(leaf, "dtype") else "O"
-    if kind not in "biuf":
+    if kind not in "biufc":
         what = f"a {type(leaf).__name__}" if kind == "O" else f"an array of {leaf.dtype}"
         where = "the model" if name == "weights" else repr(name)  # What is no container has that name.
         raise ModelError(
-            f"the weights cannot be read: {where} is no array of real numbers, but {what}",
+            f"the weights cannot be read: {where} is no array of numbers, but {what}",
             code="FL-MODEL-KIND",
             remedy="Pass a Keras model, a torch.nn.Module, a JAX pytree, or lists and dicts of arrays, such as "
             "[model.coef_, model.intercept_] of scikit-learn, or what `init` returns in Flax Linen; see "
@@ -131,6 +131,6 @@ def _classify_array(name: str, leaf: Any) -> Role:
             "To add a library, see `fabric-fl docs own-library`. "
             "Forests and boosted trees cannot be averaged: use the kind `trees` of `fabric-fl docs statistics`.",
         )
-    if kind != "f":
+    if kind not in "fc":
         return Role.INTEGER
     return Role.STATISTIC if is_running_statistic(name) else Role.TRAINED

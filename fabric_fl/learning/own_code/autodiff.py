@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.nested_arrays.convert import as_array
+from fabric_fl.learning.nested_arrays.convert import as_array, is_complex
 from fabric_fl.learning.own_code.array_weights import ArrayWeights
 from fabric_fl.learning.own_code.keras_weights import KerasWeights
 from fabric_fl.learning.own_code.torch_weights import TorchWeights
@@ -77,7 +77,9 @@ class Autodiff(ABC):
 
 
 def autodiff_of(weights: Weights) -> Autodiff | None:
-    """Return the `Autodiff` for a model's library; None if that library has no gradients."""
+    """Return the `Autodiff` for a model's library; None if that has no gradients, or if a weight is complex."""
+    if any(is_complex(part.value) for part in weights.sent):
+        return None
     if isinstance(weights, KerasWeights):
         return _Keras(weights)
     if isinstance(weights, TorchWeights):

@@ -11,13 +11,14 @@ import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import filterfalse
 from typing import Any
 from weakref import WeakValueDictionary
 
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.nested_arrays.convert import values_at
+from fabric_fl.learning.nested_arrays.convert import is_complex, values_at
 from fabric_fl.learning.own_code.local_metrics import LocalMetrics
 from fabric_fl.learning.torch.runtime import torch
 from fabric_fl.notices import warn
@@ -121,7 +122,7 @@ class StartCheck:
 def _samples_by_shape(weights: Iterable[Any]) -> dict[tuple[int, ...], list[Array]]:
     """Return some values of each array as float32, from the same positions in all arrays of a shape."""
     samples = defaultdict(list)
-    for weight in weights:
+    for weight in filterfalse(is_complex, weights):
         size = int(np.prod(np.shape(weight)))
         positions = np.random.default_rng(0).choice(size, min(size, _SAMPLED), replace=False)
         samples[tuple(np.shape(weight))].append(values_at(weight, positions).astype(np.float32))

@@ -9,7 +9,9 @@ from __future__ import annotations
 import json
 import logging
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any
 
 import numpy as np
@@ -49,6 +51,19 @@ LOSSES = tuple(LOSS_CLASSES)
 _KNOWN = "Choose one of these. If the task exists already, take part with its creator's version of fabric-fl."
 
 OPTIMIZERS = tuple(DEFAULTS)
+
+
+_has_alternative: ContextVar[Callable[[], bool]] = ContextVar("has_alternative", default=lambda: False)
+
+
+@contextmanager
+def requiring_same_outputs(has_alternative: Callable[[], bool]) -> Iterator[None]:
+    """Let a description with other outputs than its model be a ModelError, if the model can train in another way."""
+    token = _has_alternative.set(has_alternative)
+    try:
+        yield
+    finally:
+        _has_alternative.reset(token)
 
 
 def describe_keras_model(model: Any, loss: str) -> ModelDescription:
@@ -101,16 +116,14 @@ def describe_keras_model(model: Any, loss: str) -> ModelDescription:
         raise ModelError(message, code="FL-MODEL-SHAPE", remedy=error.remedy) from error
     if built is not None:
         built.set_weights(initial.tensors.arrays())
-        # A task's model follows Keras 2.14, from which Keras 3 differs in `hard_sigmoid` and in passing on masks. That
-        # is intended, so a difference from the outputs of the user's model only causes a warning.
+        # A task's model follows Keras 2.14, from which Keras 3 differs in `hard_sigmoid` and in passing on masks.
         distance = distance_between(architecture, model, built)
         if distance > OUTPUT_TOLERANCE:
-            warn(
-                logger,
-                "FL-WARN-KERAS-VERSION",
-                "in a task, this model's outputs differ by %.2g%%, because `hard_sigmoid` and masks follow Keras 2.14",
-                100 * distance,
-            )
+            difference = f"in a task's description, this model's outputs differ by {100 * distance:.2g}%"
+            text = f"{difference}, because `hard_sigmoid` and masks follow Keras 2.14"
+            if _has_alternative.get()():
+                raise ModelError(text, code="FL-MODEL-OPTION", remedy="Train it with Keras's `fit`.")
+            warn(logger, "FL-WARN-KERAS-VERSION", "%s", text)
         # The fingerprint is the outputs for fixed inputs, with which each organisation checks its rebuilt model.
         architecture = with_fingerprint(architecture, built)
         warn_of_logits(loss, reference_outputs(architecture))

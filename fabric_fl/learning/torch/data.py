@@ -29,7 +29,7 @@ class TorchData:
     Args:
         data: Arrays as (features, labels) or (features, labels, weights); a `Dataset` with a length; or a
             `DataLoader` of one. The loader decides which examples are drawn and how they are joined into a batch; the
-            task decides their order and the batch size.
+            task decides their order.
         workers: Number of worker processes that read examples; a `DataLoader` keeps its own number if that is larger.
 
     Attributes:

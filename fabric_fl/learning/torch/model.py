@@ -79,6 +79,12 @@ class TaskModule:
         self._trained = set(_trained_names(net, recipe))
         for name, parameter in net.named_parameters():
             parameter.requires_grad_(name in self._trained)
+            if name in self._trained and parameter.is_complex():
+                raise ModelError(
+                    f"{name} is complex, and a task that describes its module holds only real weights",
+                    code="FL-MODEL-SHAPE",
+                    remedy="Create the task from `fl.weights_of(module)`, and train with your own `fit`.",
+                )
         # layers whose own parameters are trained; the statistics of other normalisations are frozen with them
         self._learning = {
             prefix

@@ -38,7 +38,7 @@ from fabric_fl.learning.torch.custom_loop import OwnLoop, Penalty
 from fabric_fl.learning.torch.data import TorchData, features_and_labels, to_device
 from fabric_fl.learning.torch.distributed import RankedTrainer
 from fabric_fl.learning.torch.dp_sgd import require_without_statistics, train_module_dp_sgd
-from fabric_fl.learning.torch.frozen import watch_tensor
+from fabric_fl.learning.torch.frozen import frozen_in_evaluation, watch_tensor
 from fabric_fl.learning.torch.losses import IGNORED, LOSSES
 from fabric_fl.learning.torch.model import TaskModule, build_module, module_of, with_merged_adapters
 from fabric_fl.learning.torch.modes import in_evaluation
@@ -120,7 +120,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         self._workers = workers
         super().__init__(data, holdout, reading, class_weight or None)
         self._given, self._is_share = data, isinstance(holdout, Real)
-        self._allow, self._has_warned = allow, False
+        self._allow = allow
         is_builder = callable(model) and not isinstance(model, torch.nn.Module)
         self._own = model() if is_builder else model
         self._loss, self._fit = loss, None if fit is None else OwnLoop(fit)
@@ -130,7 +130,6 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         self._autocast, self._accumulate = autocast, accumulate
         self._key: tuple[str, Layout] | None = None
         self._module: TaskModule | None = None
-        self._has_used_model = False  # whether training or scoring has left other weights in the user's module
 
     @property
     def adds_noise(self) -> bool:
@@ -257,18 +256,16 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         return partial(_copy_with_weights, self._own, self._allow)
 
     def leave_last_model(self, task: TrainingTask, last: Callable[[], ModelBlob]) -> None:
-        """Give the user's module the model that `last` returns, if a job has trained or scored with that module."""
-        if self._has_used_model and self._own is not None:
+        """Give the user's module the model that `last` returns, if that is a PyTorch module's."""
+        if self._own is not None and task.kind == KIND:
             model = last()
             self._load(self._prepared(task, model), model)
-        self._has_used_model = False
 
     def close(self) -> None:
         """Drop the cached PyTorch module, to free its memory."""
         self._key, self._module = None, None
 
     def _load(self, module: TaskModule, model: ModelBlob) -> None:
-        self._has_used_model = True
         module.load(model)
         note_load(self._own)
 
@@ -322,7 +319,7 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         learnt = [part for _, part in module.parts() if part.requires_grad]
         optimizer = make_optimizer(task.optimizer, float(task.learning_rate), learnt, task.settings)
         penalty = Penalty(task, [part for _, part in module.parts()])
-        batches = list(unless_interrupted(task.batches(partial(self._data.shuffled, task.batch_size, seed))))
+        batches = list(unless_interrupted(task.batches(partial(self._data.shuffled, self._batch_size(task), seed))))
         own = batches if self._ranks is None else [batch[self._ranks.rank :: self._ranks.size] for batch in batches]
         # Micro-batches are read one at a time, to save memory. Each has at least two examples, because batch
         # normalisation cannot train on one.
@@ -342,6 +339,11 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
             if task.algorithm is not None:
                 penalty().backward()
             optimizer.step()
+
+    def _batch_size(self, task: TrainingTask) -> int:
+        """Return the batch size of the built-in loop. Under `torchrun`, a loader's size is that of one rank."""
+        own = getattr(getattr(self._given, "batch_sampler", None), "batch_size", None)
+        return task.batch_size_for(own and own * (self._ranks.size if self._ranks else 1))
 
     def _run_own_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
         """Train with the user's `fit` instead of the built-in loop."""
@@ -370,10 +372,8 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
             self._fit(module.called, job, penalty)
         self._frozen_statistics.note(moved, task.round, str(self.own_code_of), metrics)
         penalty.require_used()
-        # A loop that breaks FedProx or SCAFFOLD causes only a warning, so that existing programs keep running.
-        if not self._has_warned and (misuse := penalty.misuse(len(self._data))):
-            self._has_warned = True
-            warn(_log, "FL-WARN-PENALTY", "%s. %s", misuse.message, misuse.remedy)
+        if misuse := penalty.misuse(len(self._data)):
+            raise misuse
         warn_of_ignored_steps(job, read)
         if self._is_share and "data" not in read:
             self._is_share = False
@@ -459,7 +459,8 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
         self._load(module, model)
         module.net.eval()
         # Gradients take as much memory as in training. Without them, four times as many examples fit.
-        size = -(-task.batch_size // self._accumulate) * (1 if torch.is_grad_enabled() else 4)
+        trained = min(task.batch_size, self._batch_size(task))
+        size = -(-trained // self._accumulate) * (1 if torch.is_grad_enabled() else 4)
         chosen = held_out.in_order(size)
         with _reporting_out_of_memory():
             for numbers, batch in zip(unless_interrupted(chosen), held_out.batches(chosen), strict=True):
@@ -507,7 +508,8 @@ def _keeping_unsent_weights(module: TaskModule, on_moved: Callable[[str], None])
 
     watches = {name: watch_tensor(module.net, part, on_moved) for name, part in unsent().items()}
     try:
-        yield
+        with frozen_in_evaluation(module.net, watches):
+            yield
     finally:
         changed = [part for name, part in unsent().items() if name in watches and watches[name](part)]
     if changed:

@@ -1,4 +1,4 @@
-"""A saved first model gets a warning for its constants' digits. `own_keras.py` has the layers that Keras has adapted."""
+"""A saved first model gets a warning for its constants' digits. `own_keras.py` has adapted layers."""
 
 import json
 from pathlib import Path

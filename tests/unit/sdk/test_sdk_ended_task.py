@@ -1,0 +1,71 @@
+"""A call for an ended task returns its model only for the records with which the organisation has trained."""
+
+import numpy as np
+import pandas as pd
+import pytest
+from network_in_memory import network_in_memory
+
+import fabric_fl as fl
+
+X = np.random.default_rng(0).normal(size=(30, 2))
+Y = X @ [1.0, -2.0]
+ORDER = np.random.default_rng(1).permutation(30)
+
+
+def fit(model, _job):
+    return {"w": model["w"] + 1}
+
+
+@pytest.fixture
+def said():
+    return []
+
+
+@pytest.fixture
+def train(tmp_path, said):
+    with network_in_memory(tmp_path, said, names=["North"]) as network:
+        network["North"].create_task("task", fl.weights_of({"w": np.zeros(2)}), rounds=2, masking=False)
+        yield lambda data: network["North"].train("task", data, model={"w": np.zeros(2)}, fit=fit)
+
+
+def has_warned(said):
+    return any(notice.code == "FL-WARN-TASK-ENDED" for notice in said)
+
+
+def test_the_same_records_get_the_model_without_a_warning_in_any_order_and_container(train, said):
+    first = train((X, Y))
+
+    for same in ((X, Y), (X[ORDER], Y[ORDER]), [X.astype("f4"), Y], (pd.DataFrame(X), pd.Series(Y))):
+        assert train(same).digest == first.digest
+    assert not has_warned(said)
+
+
+def test_other_records_are_an_error_that_names_the_result(train):
+    train((X, Y))
+
+    for other in ((X, -Y), (X[1:], Y[1:]), (X, Y[ORDER]), (np.tile(X, (2, 1)), np.tile(Y, 2))):
+        with pytest.raises(fl.FabricFLError, match=r"(?s)FL-DATA-ENDED.*me\.result\('task'\)"):
+            train(other)
+
+
+def test_a_frame_with_texts_is_compared_too(train):
+    frame = pd.DataFrame({"text": [f"note {number}" for number in range(30)], "y": Y})
+    train(frame)
+
+    train(frame.iloc[ORDER])
+    with pytest.raises(fl.FabricFLError, match="FL-DATA-ENDED"):
+        train(frame.assign(text="other"))
+
+
+def test_a_data_set_may_augment_its_records_and_so_gets_only_the_warning(train, said):
+    class Augmenting:
+        def __len__(self):
+            return 30
+
+        def __getitem__(self, position):
+            pytest.fail("reading could change its state")
+
+    first = train(Augmenting())
+
+    assert train(Augmenting()).digest == train((X, Y)).digest == first.digest
+    assert has_warned(said)

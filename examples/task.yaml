@@ -8,7 +8,6 @@ q: 2            # how many validators must compute the same bytes
 min_updates: 3  # a model needs this many updates
 rounds: 5
 start: joined   # the task starts when all trainers have joined
-sending: sealed # an update takes one transaction instead of two
 
 model:
   kind: keras
@@ -21,7 +20,7 @@ quantisation: {f: 24, bound: 1073741824}  # weights change by less than 64 in a 
 max_examples: 1000
 
 # Others can read each update (`fabric-fl docs privacy` says who), and validators score it.
-# `masking: {groups: 1}` would hide the updates, and pay all trainers equally.
+# `masking: true` would hide the updates, and pay all trainers equally.
 scoring: {rule: merit}  # pay by contribution, as the other hospitals measure it on their held-out records
 budget: 900             # tokens, divided equally among the rounds
 horizon_rounds: 5

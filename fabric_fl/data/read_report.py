@@ -18,6 +18,7 @@ class Findings:
         doubts: Warnings about values that may be wrong.
         notes: Notes on how the table was read.
         unfit: Numbers of the rows with an invalid cell, if the other rows can still be used.
+        rounded_away: The doubts about columns of which rounding leaves nothing to learn from.
     """
 
     problems: list[Problem] = field(default_factory=list)
@@ -25,6 +26,7 @@ class Findings:
     doubts: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     unfit: set[int] = field(default_factory=set)
+    rounded_away: list[str] = field(default_factory=list)
 
     def ask(self, question: Question | None, column: str = "") -> None:
         """Record a question for the table's owner, once. If it has no default answer, it becomes a blocking problem."""

@@ -464,6 +464,7 @@ class _RowReader:
         notes = tuple(dict.fromkeys((*self._layout.notes, *findings.notes, *findings.doubts)))
         questions, sentences = tuple(findings.questions), [question.sentence for question in findings.questions]
         table = replace(table, notes=(*notes, *sentences), doubts=(*findings.doubts, *sentences), questions=questions)
+        table = replace(table, rounded_away=tuple(findings.rounded_away))
         return Examination(table, tuple(findings.problems), notes, tuple(sorted(findings.unfit)), questions)
 
     def _report_irregular_rows(self, places: Numbers) -> None:

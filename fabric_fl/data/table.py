@@ -37,6 +37,7 @@ class Table:
         has_periods: Whether a patient's records are successive periods of time, each with a start and a stop.
         decimal: The decimal mark with which the numbers were read; None if either would do.
         former_groups: By hash in `groups`, the one that an earlier release gave the same cell, if it differs.
+        rounded_away: The doubts about columns of which rounding leaves nothing to learn from.
     """
 
     schema: Schema
@@ -49,6 +50,7 @@ class Table:
     has_periods: bool = False
     decimal: str | None = field(default=None, compare=False)
     former_groups: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)
+    rounded_away: tuple[str, ...] = ()
 
     def __len__(self) -> int:
         return len(self.rows)

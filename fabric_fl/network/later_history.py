@@ -13,6 +13,7 @@ from pathlib import Path
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.columns.own_totals import read_totals
+from fabric_fl.learning.datasets import known_records
 from fabric_fl.learning.datasets.holdout import read_dividing_rule, read_held_out_hashes
 from fabric_fl.learning.disclosure.history_merge import is_copy_current, merge_erasures
 from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, load_past_analysis, stored_records_digest
@@ -53,6 +54,7 @@ _HISTORY: dict[str, _Reader] = {
     ".holdouts": lambda file: enumerate(read_json(file, json_strings)),
     ".equal-records": _written_once(read_dividing_rule),
     ".equal-records-*": lambda file: read_held_out_hashes(file).tolist(),
+    known_records.PATTERN: lambda file: known_records.read_version(file).hashes.tolist(),
 }
 """The files of a private folder that say which records were used, and which were held out."""
 

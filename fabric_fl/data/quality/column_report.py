@@ -152,7 +152,8 @@ class ColumnReport:
                 f"{column.name}: the flags for high and low values, such as H and L, are ignored"
             )
         if loss := candidate.rounded.loss(column, candidate.parts):
-            doubts.append(loss)
+            doubts.append(loss.text)
+            self.findings.rounded_away += [loss.text] if loss.is_total else []
         doubts += self._ineffective_option_warnings(parser, column, candidate)
         if candidate.outside:
             self._report_implausible(parser, column, candidate)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from decimal import Decimal
+from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
@@ -17,6 +18,13 @@ _MIN_CHANGED_SHARE = 0.05  # If a smaller share of the values changes, these are
 _MIN_QUARTILE_STEPS = 3  # With fewer steps between adjacent quartiles, rounding makes many values equal.
 # A unit conversion gives endless decimals, so this many steps across the interquartile range count as enough.
 _ENOUGH_STEPS = 100
+
+
+class Loss(NamedTuple):
+    """A sentence with the remedy, and whether most values have changed and at most two different ones are left."""
+
+    text: str
+    is_total: bool
 
 
 @dataclass
@@ -35,8 +43,8 @@ class RoundingLoss:
             self.kept.append(values)
         self.count += len(values)
 
-    def loss(self, column: Number, parts: ColumnBuffer) -> str | None:
-        """Return a warning if rounding makes too many of a column's values, `parts`, equal; otherwise None."""
+    def loss(self, column: Number, parts: ColumnBuffer) -> Loss | None:
+        """Return the loss if rounding makes too many of a column's values, `parts`, equal; otherwise None."""
         if not self.count:
             return None
         values = parts.whole()
@@ -51,10 +59,12 @@ class RoundingLoss:
         most = int(counts.argmax())
         same = f"{Decimal(int(numbers[most])).scaleb(-column.decimals):f}"
         decimals = column.decimals + _extra_decimals_needed(before, float(quartiles[2] - quartiles[0]))
-        return (
+        text = (
             f"{column.name}: rounding makes {counts[most]:,} of {len(values):,} values {same}; "
             f"{'write' if column.decimals else 'add'} `decimals: {decimals}` in the schema"
         )
+        has_merged = len(numbers) < len(np.unique(before.astype(np.float32)))
+        return Loss(text, is_total=2 * self.count > len(values) and len(numbers) <= 2 and has_merged)
 
 
 def _extra_decimals_needed(values: npt.NDArray[np.float64], spread: float) -> int:

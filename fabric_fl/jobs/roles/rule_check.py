@@ -1,15 +1,24 @@
-"""Tell a validator's user if the task's own rule fails here, or gives other factors than at the other validators."""
+"""Tell a validator's user if the task's own rule fails or hangs here, or gives other factors than elsewhere."""
 
 from __future__ import annotations
 
-from fabric_fl.aggregation import AggregationResult
+from contextlib import suppress
+from contextvars import copy_context
+from functools import partial
+
+from fabric_fl._util.command_text import command_line
+from fabric_fl.aggregation import AggregationResult, RoundInputs
 from fabric_fl.aggregation.errors import RuleFailedError
+from fabric_fl.aggregation.own_rule import InnerProducts, OwnRule
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.ledger.rule_problems import COMPARE_COPIES
 from fabric_fl.notices import Notice
 from fl_chaincode.records import Model
+from hlf.gateway import GatewayError
+from hlf.osutil import scheduler
 
 _MOST_FAILURES = 3
+_LOOK_S = 2.0
 
 
 class RuleCheck:
@@ -19,6 +28,33 @@ class RuleCheck:
         self._context = context
         self._failed: set[int] = set()
         self._outvoted = 0  # the last round that was reported
+
+    def apply(self, rule: OwnRule, inputs: RoundInputs, measured: InnerProducts) -> RoundInputs:
+        """Return a round's inputs with the rule's factors. A slow rule is named, and may finish while the task runs.
+
+        Raises:
+            RuleFailedError: The rule has failed, or is overdue when the task is cancelled or the job is stopped.
+        """
+        task, has_returned = self._context.task, scheduler.event()
+        call = partial(copy_context().run, rule.applied_to, inputs, measured)
+        _, outcome = scheduler.start_call(call, "own rule")
+        outcome.add_done_callback(lambda _: has_returned.set())
+        if not has_returned.wait(task.patience_s / 2):
+            overdue = f"the own rule {rule.name} has not returned after {task.patience_s / 2:,.0f} s"
+            cancel = command_line("task", "cancel", task.id)
+            self._notify(f"model {inputs.j}: {overdue}. Your job waits for it. If it hangs, end the task: `{cancel}`.")
+            while not has_returned.wait(_LOOK_S):
+                if self._must_give_up():
+                    raise RuleFailedError(overdue)
+        return outcome.result()
+
+    def _must_give_up(self) -> bool:
+        context = self._context
+        with suppress(GatewayError):
+            status = context.ledger.status(context.task.id)
+            if status.ending or status.finished:
+                return True
+        return context.options.is_stopped
 
     def note_failure(self, number: int, error: RuleFailedError) -> None:
         """Notify the user that the rule has failed in a round, unless that is known."""

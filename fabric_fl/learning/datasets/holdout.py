@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import hashlib
 import logging
+import zlib
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.learning.datasets.convert import Array
+from fabric_fl.learning.datasets.known_records import LOST_HOLDOUT_REMEDY, Hashes, Labels, first_hashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.notices import warn
 from hlf.osutil.atomic_write import PRIVATE, write_atomically
 from hlf.osutil.json_files import DamagedFileError
 
 logger = logging.getLogger(__name__)
-
-Hashes = npt.NDArray[np.uint64]
 
 _REMEDY = "split the data yourself, and pass the held-out part as `holdout`."
 _DIVIDED = (
@@ -31,9 +32,6 @@ _DIVIDED = (
 _TOGETHER = (
     "Few of the records differ, so the holdout may be far from its share, and may take whole outcomes from training. "
     f"Equal records stay together, because an earlier version may have held them out. To change that, {_REMEDY}"
-)
-LOST_HOLDOUT_REMEDY = (
-    "Restore it from a backup. If you delete it, later tasks may train on records that were held out, and the reverse."
 )
 _EARLIER_WORK = (
     ".holdouts",
@@ -47,7 +45,7 @@ _EARLIER_WORK = (
 
 
 class HoldoutMemory:
-    """A stored list of the duplicate records that were held out, so that later splits never train on them.
+    """What an organisation has stored of its earlier splits, so that later ones never train on held-out records.
 
     Args:
         private: The organisation's private folder.
@@ -92,18 +90,32 @@ class HoldoutMemory:
             DataError: The private folder cannot be read or written.
         """
         file = self._private / f".equal-records-{share}"
-        try:
+        with self._reporting_errors():
             earlier = read_held_out_hashes(file) if file.exists() else np.zeros(0, "<u8")
             known = np.isin(repetitions, earlier)
             if (held & ~known).any():
                 self._write_private_file(file, np.union1d(earlier, repetitions[held]).astype("<u8").tobytes())
+        return np.asarray(held | known)
+
+    def first_hashes(self, hashes: Hashes, labels: Labels) -> Hashes:
+        """Return the hash that each record had when it was first split, also if its columns were rescaled since.
+
+        Raises:
+            DataError: The private folder cannot be read or written.
+        """
+        with self._reporting_errors():
+            return first_hashes(self._private, hashes, labels, self._write_private_file)
+
+    @contextmanager
+    def _reporting_errors(self) -> Iterator[None]:
+        try:
+            yield
         except OSError as error:
             raise DataError(
-                f"the held-out records cannot be remembered in {file}: {error.strerror}",
+                f"the held-out records cannot be remembered in {self._private}: {error.strerror}",
                 code="FL-DATA-HOLDOUT",
                 remedy="Free some space, or let this process read and write there.",
             ) from error
-        return np.asarray(held | known)
 
     def _write_private_file(self, file: Path, content: bytes) -> None:
         self._private.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -129,6 +141,14 @@ def _damaged_error(file: Path) -> DamagedFileError:
     return DamagedFileError(f"{file} cannot be read: it is damaged", remedy=LOST_HOLDOUT_REMEDY)
 
 
+class _Hashed(NamedTuple):
+    """A hash of each example and of its features, and a checksum of its label."""
+
+    whole: Hashes
+    features: Hashes
+    labels: Labels
+
+
 @dataclass
 class HoldoutFraction:
     """The fraction of examples to hold out, such as 0.2.
@@ -138,9 +158,9 @@ class HoldoutFraction:
     `by_hashes` explains.
 
     Attributes:
-        memory: The stored list of duplicate examples that earlier splits held out. Without it, equal examples always
-            stay together.
-        has_repetitions: Whether any data split so far contained equal examples. Only then does `memory` matter.
+        memory: What earlier splits have stored. Without it, equal examples always stay together, and rescaled ones
+            count as new.
+        is_remembered: Whether each split is stored in `memory`, so that its examples are recognised after a rescaling.
 
     Raises:
         DataError: The fraction is not between 0 and 1.
@@ -148,7 +168,8 @@ class HoldoutFraction:
 
     value: float
     memory: HoldoutMemory | None = None
-    has_repetitions: bool = field(default=False, init=False)
+    is_remembered: bool = True
+    _hashed: list[_Hashed] = field(default_factory=list, init=False, repr=False)  # the splits without a memory
 
     def __post_init__(self) -> None:
         if not 0 < self.value < 1:
@@ -163,14 +184,32 @@ class HoldoutFraction:
 
         `parts` yields the examples in chunks of (features, labels).
         """
-        features, whole = [], []
+        features, whole, labels = [], [], []
         for x, y in parts:
             for row, label in zip(x, y, strict=True):
                 hashed = hashlib.sha256(row.tobytes())
                 features.append(_first_64_bits(hashed.digest()))
-                hashed.update(label.tobytes())
+                hashed.update(label_bytes := label.tobytes())
+                labels.append(zlib.crc32(label_bytes))
                 whole.append(_first_64_bits(hashed.digest()))
-        return self.by_hashes(np.array(whole, np.uint64), np.array(features, np.uint64))
+        examples = _Hashed(np.array(whole, np.uint64), np.array(features, np.uint64), np.array(labels, np.uint32))
+        if self.memory is None:
+            self._hashed.append(examples)
+        return self._mask_of(examples)
+
+    def use(self, memory: HoldoutMemory) -> bool:
+        """Follow this memory from now on; return whether that changes any of the splits so far."""
+        hashed, self._hashed = self._hashed, []
+        before = [self._mask_of(examples) for examples in hashed]
+        self.memory = memory
+        changes = [not np.array_equal(mask, self._mask_of(each)) for mask, each in zip(before, hashed, strict=True)]
+        return any(changes)
+
+    def _mask_of(self, examples: _Hashed) -> npt.NDArray[np.bool_]:
+        whole = examples.whole
+        if self.memory is not None and self.is_remembered and len(whole):
+            whole = self.memory.first_hashes(whole, examples.labels)
+        return self.by_hashes(whole, examples.features)
 
     def by_hashes(self, whole: Hashes, features: Hashes) -> npt.NDArray[np.bool_]:
         """Return a mask of the examples to hold out: those whose 64-bit hash falls in this fraction of all hashes.
@@ -184,7 +223,6 @@ class HoldoutFraction:
         held = np.asarray(whole < limit)
         is_repeated = np.ones(len(whole), np.bool_)
         is_repeated[np.unique(whole, return_index=True)[1]] = False
-        self.has_repetitions |= bool(is_repeated.any())
         if self.memory is None or not is_repeated.any():
             return held
         numbered = np.fromiter(_hashes_with_occurrence_number(whole[is_repeated]), np.uint64)

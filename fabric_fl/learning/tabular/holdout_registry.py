@@ -13,7 +13,7 @@ from pathlib import Path
 from fabric_fl.data import SchemaError
 from fabric_fl.data.schema import Schema
 from fabric_fl.data.spec import DataSpec
-from fabric_fl.learning.datasets.holdout import LOST_HOLDOUT_REMEDY
+from fabric_fl.learning.datasets.known_records import LOST_HOLDOUT_REMEDY
 from fabric_fl.notices import warn
 from hlf.osutil.json_files import json_strings, read_json, write_json
 

@@ -43,9 +43,9 @@ def test_task_fields_lists_every_field_with_its_default():
 
 
 def test_task_file_fields_cover_the_fields_of_the_ledgers_task():
-    # the ledger keeps `policy` and `plan` in `data`; `series` is written by `task next`
+    # the ledger keeps `policy` and `plan` in `data`; `series` is written by `task next`; `unit` follows from `data`
     known = {"schema", "policy", "plan", "link", "numbers", *(field.name for field in dataclasses.fields(Task))}
-    assert set(FIELDS) == known - {"sponsor", "crossing", "series", "worth"} | {"benefit"}
+    assert set(FIELDS) == known - {"sponsor", "crossing", "series", "worth", "unit"} | {"benefit"}
 
 
 @pytest.mark.parametrize("kind", [name for name, kind in KINDS.items() if kind.describe])

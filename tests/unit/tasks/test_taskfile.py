@@ -5,11 +5,9 @@ import re
 from pathlib import Path
 
 import pytest
-from click.testing import CliRunner
 
 from fabric_fl.aggregation import decode_model, write
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.memory import MemoryLedger
@@ -81,19 +79,65 @@ def stop_of(path):
     return specification("task", encode(draft.spec).decode()).stop, draft.notes
 
 
-@pytest.mark.parametrize("written", ["0.95", '"0.95"', "95 %", "95%", "0.950", "9.5e-1", '".95"', "950000"])
-def test_stop_target_accepts_decimals_percentages_and_millionths(task_file, written):
+@pytest.mark.parametrize("written", ["0.95", '"0.95"', "95 %", "95%", "0.950", "9.5e-1", '".95"', "950000, v: 2"])
+def test_stop_target_accepts_decimals_percentages_and_a_copy_of_the_ledgers_rule(task_file, written):
     stop, notes = stop_of(task_file(f"stop: {{metric: accuracy, direction: max, target: {written}, min_delta: 0.001}}"))
-    assert (stop.target, stop.min_delta, bool(notes)) == (950_000, 1000, written == "950000")
+    assert (stop.target, stop.min_delta, notes) == (950_000, 1000, ())
 
 
-def test_integer_stop_target_means_millionths_and_gets_a_note(task_file):
-    path = task_file("stop: {metric: accuracy, direction: max, target: 95}")
-    stop, (note,) = stop_of(path)
-    assert stop.target == 95
-    assert "line 18: stop.target: 95 means 95 millionths, which is 0.000095; for 95 % write 0.95" in note
-    shown = CliRunner().invoke(main, ["task", "create", str(path), "--profile", str(path.parent / "nowhere")])
-    assert f"note: {note}" in shown.output
+def test_whole_numbers_of_a_stop_rule_count_as_written(task_file):
+    stop, notes = stop_of(task_file("stop: {target: 60, patience: 2, min_delta: 1}"))
+    assert (stop.target, stop.min_delta, notes) == (60_000_000, 1_000_000, ())
+
+
+@pytest.mark.parametrize(
+    ("rule", "said"),
+    [
+        ("{metric: accuracy, target: 85}", 'stop.target: accuracy is a proportion .* write 0.85 or "85%"'),
+        ("{metric: auc, target: 85.0}", "stop.target: auc is a proportion"),
+        ("{metric: recall.1, patience: 2, min_delta: 2}", "stop.min_delta: recall.1 is a proportion"),
+        ("{metric: gap, target: 0.5}", "stop: it is not known whether a lower or a higher gap is better"),
+        ("{target: 1e10}", "stop.target: the ledger keeps numbers up to 9,007,199,254"),
+    ],
+)
+def test_a_stop_rule_that_cannot_work_creates_no_task(task_file, hospital, rule, said):
+    with pytest.raises(TaskFileError, match=f"line 18: {said}"):
+        create_task(*hospital, "Org1MSP", read_task_file(task_file(f"stop: {rule}")))
+    assert not hospital[0].tasks()
+
+
+SCORING = "scoring: {rule: leave-one-out}\n"
+BOUND = "aggregation: {rule: norm-bound, norm: 4, heaviest: 3}\nguard: true"
+
+
+@pytest.mark.parametrize(
+    ("written", "as_read"),
+    [
+        ("", f"scoring: {{rule: standing}}\nsending: in two steps\n{BOUND}"),
+        ("scoring: {cap_percent: 150}", "scoring: {rule: standing, cap_percent: 150}"),
+        ("stop: {metric: accuracy, target: 950000}", "stop: {metric: accuracy, target: 0.95}"),
+        ("stop: {patience: 2, min_delta: 1000}", "stop: {patience: 2, min_delta: 0.001}"),
+        ("stop: {metric: gap, patience: 2}", "stop: {metric: gap, direction: max, patience: 2}"),
+    ],
+)
+def test_a_file_matches_the_task_that_an_earlier_release_made_of_it(task_file, hospital, written, as_read):
+    stored = create_task(*hospital, "Org1MSP", read_task_file(task_file(as_read, **{SCORING: ""})))
+    draft = read_task_file(task_file(written, **{SCORING: ""}))
+
+    assert create_task(*hospital, "Org1MSP", draft) == stored
+    assert replace_task(*hospital, "Org1MSP", draft).task == stored
+
+
+def test_the_successor_of_an_earlier_releases_task_gets_todays_reading(task_file, hospital):
+    earlier = "scoring: {rule: standing}", "sending: in two steps", BOUND, "stop: {target: 0.00006}"
+    create_task(*hospital, "Org1MSP", read_task_file(task_file(*earlier, **{SCORING: ""})))
+    hospital[0].cancel_task("t1")
+    draft = resolve(hospital[0], read_task_file(task_file("stop: {target: 60}", **{SCORING: ""})))
+
+    task = replace_task(*hospital, "Org1MSP", draft).task
+
+    assert (task.id, task.scoring.rule, task.sending, task.aggregation.rule) == ("t1-2", "merit", "sealed", "none")
+    assert task.stop.target == 60_000_000
 
 
 def test_invalid_stop_target_is_rejected_with_its_line(task_file):
@@ -135,7 +179,7 @@ def test_k_defaults_to_all_trainers_up_to_eight(task_file, trainers, k):
         ),
         ("quantisation", "{f: 20}", "{f: 20, bound: 1073741824}"),
         ("aggregation", "{rule: krum}", "{rule: krum, byzantine: 1}"),
-        ("scoring", "{cap_percent: 300}", "{rule: standing, cap_percent: 300}"),
+        ("scoring", "{cap_percent: 300}", "{rule: merit, cap_percent: 300}"),
         ("masking", "{}", "{groups: 1}"),
         ("stop", "{target: 0.3}", "{metric: loss, direction: min, target: 0.3}"),
         ("stop", "{metric: auc, patience: 3}", "{metric: auc, direction: max, patience: 3}"),
@@ -287,12 +331,12 @@ def test_masked_task_selects_all_trainers_by_default(task_file):
     [
         ((), {}, "leave-one-out", None),  # a file of before, which says how it is scored, means what it meant
         (("start: joined",), {}, "leave-one-out", "joined"),
-        ((), {"scoring: {rule: leave-one-out}\n": ""}, "standing", "joined"),
+        ((), {"scoring: {rule: leave-one-out}\n": ""}, "merit", "joined"),
         ((), {"leave-one-out": "standing"}, "standing", "joined"),
         (("start: at once",), {"leave-one-out": "standing"}, "standing", None),
     ],
 )
-def test_task_file_defaults_to_standing_and_to_waiting_for_trainers_to_join(task_file, lines, changes, rule, start):
+def test_task_file_defaults_to_merit_and_to_waiting_for_trainers_to_join(task_file, lines, changes, rule, start):
     task = specification("task", encode(read_task_file(task_file(*lines, **changes)).spec).decode())
     assert (task.scoring.rule, task.start) == (rule, start)
 
@@ -378,7 +422,7 @@ def test_unregistered_trainer_name_is_rejected_with_the_registered_names(hospita
     [(5, 10**6, 5), (166, 10**6, 166), (167, 10**6, 20), (5, 10**8, 16), (20, 10**9, 2), ("many", 1, 20)],
 )
 def test_default_horizon_keeps_all_rounds_that_fit_in_a_gigabyte_or_else_ten_gigabytes(rounds, size, horizon):
-    given = {"trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], "rounds": rounds, "model": {"size": size}}
+    given = {"trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], "rounds": rounds, "model": {"kind": "keras", "size": size}}
     assert with_defaults(given)["horizon_rounds"] == horizon  # a round leaves three updates and three times the model
 
 

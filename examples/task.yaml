@@ -16,7 +16,6 @@ model:
   initial: out/initial.safetensors
 training: {optimizer: sgd, learning_rate: "0.1", epochs: 2, batch_size: 16}
 server: {step: fedavg, learning_rate: "1"}
-quantisation: {f: 24, bound: 1073741824}  # weights change by less than 64 in a round, in steps of 2^-24
 max_examples: 1000
 
 # Others can read each update (`fabric-fl docs privacy` says who), and validators score it.

@@ -122,6 +122,14 @@ def mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
     return total
 
 
+def wide_mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
+    total = [0] * size
+    for other, secret in secrets.items():
+        sign, words = 1 if me.encode() > other.encode() else -1, keystream(secret, 4 * 2**127)
+        total = [(a + sign * (next(words) + 2**32 * next(words))) % 2**64 for a in total]
+    return total
+
+
 def narrow_mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
     total = [0] * size
     for other, secret in secrets.items():

@@ -33,9 +33,11 @@ def canonical(value: Any) -> bytes:
     return json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
 
 
-def header(dtype: str, entries: Entries, metadata: Mapping[str, str]) -> bytes:
+def header(dtype: str, entries: Entries, metadata: Mapping[str, str], wide: int = 0) -> bytes:
     fields: dict[str, Any] = {"__metadata__": dict(metadata)}
-    start = 0
+    start = 8 * wide
+    if wide:
+        fields["+wide"] = {"dtype": "I64", "shape": [wide], "data_offsets": [0, start]}
     for name, shape in entries:
         stop = start + SIZES[dtype] * prod(shape)
         fields[name] = {"dtype": dtype, "shape": list(shape), "data_offsets": [start, stop]}
@@ -71,6 +73,24 @@ def update_blob(entries: Entries, facts: Mapping[str, Any], q: Sequence[int]) ->
 def masked_blob(entries: Entries, facts: Mapping[str, Any], y: Sequence[int]) -> bytes:
     metadata = update_metadata(facts, "masked") | {"shift": str(facts["shift"])}
     return blob("I32", entries, metadata, struct.pack(f"<{len(y)}i", *y))
+
+
+def are_wide(entries: Entries, wide: str | Sequence[int]) -> list[bool]:
+    """For each value in flat order."""
+    return [wide == "all" or at in wide for at, (_, shape) in enumerate(entries) for _ in range(prod(shape))]
+
+
+def wide_blob(entries: Entries, wide: str | Sequence[int], facts: Mapping[str, Any], values: Sequence[int]) -> bytes:
+    """An update with 32 bits and wide tensors. It is masked if the facts have a `shift`."""
+    metadata = update_metadata(facts) | {"schema": "2"}
+    metadata |= {"kind": "masked", "shift": str(facts["shift"])} if "shift" in facts else {}
+    flags = are_wide(entries, wide)
+    first, rest = ([x for x, flag in zip(values, flags, strict=True) if flag == side] for side in (True, False))
+    emptied = [
+        (name, [0] if prod(shape) and (wide == "all" or at in wide) else shape)
+        for at, (name, shape) in enumerate(entries)
+    ]
+    return header("I32", emptied, metadata, len(first)) + struct.pack(f"<{len(first)}q{len(rest)}i", *first, *rest)
 
 
 def packed_blob(facts: Mapping[str, Any], data: bytes) -> bytes:
@@ -142,11 +162,12 @@ def lengths_of(q: Sequence[int], running: Sequence[int] = ()) -> list[int]:
 
 
 def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
-    """The `lengths` of a round, from the task's `guard` and `f`, those `before`, and each update's `length` and `n`."""
+    """The `lengths` of a round, from the task's `guard` and `f`, those `before`, and each update's facts."""
     updates, task, before = facts["updates"], facts["guard"], facts["before"]
     usual = list(before["usual"] if before else task.get("usual", [0, 0]))
     n, is_first = {who: 1 if "steps" in task else each["n"] for who, each in updates.items()}, task["v"] == 1
     suspects, percents, out = before["suspects"] if before else {}, {}, set()
+    wide = [who for who, each in updates.items() if each.get("is_wide")]
     lengths = [{who: each["length"][test] for who, each in updates.items() if each["length"][test]} for test in (0, 1)]
     middles = [
         usual[test] if len(length) < 2 else (min if len(length) == 2 else median_high)(length.values())
@@ -161,6 +182,7 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
         floor = Fraction(task["first"][test], 2 if task["first"][test] <= 20 * usual[test] else 1)
         floor = floor if is_first else max(floor, Fraction(7, 2) * 2 ** facts["f"])
         needed = 0 if is_first else min(len(length) - 1, max(2, len(length) // 2))
+        slack = 5 if task["v"] > 2 and test == 0 and "statistics" in task and usual[0] > 64 * 2 ** facts["f"] else 1
         for who, own in length.items():
             shorter = [
                 other for other in length if Fraction(own, length[other]) > 3 * max(1, Fraction(n[who], n[other]))
@@ -168,11 +190,12 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
             counted = [other for other in shorter if "steps" in task or (n[who], n[other]) != (1, 1)]
             reference = middles[test] if who in suspects and factors[who] > Fraction(suspects[who], 3) else usual[test]
             room = max(1, Fraction(n[who], median_low(n[other] for other in length)))
-            times = Fraction(own, reference) / room if reference else 0
+            times = Fraction(own, reference) / slack / room if reference else 0
             if times > 3 and len(shorter) >= needed:
                 percents.setdefault(who, []).append(100 * own // reference)
-                is_plain = own > floor or (times > 6 and own > 10 * 2 ** facts["f"])
-                if len(counted) >= needed and (who in suspects or (len(length) >= 3 and is_plain)):
+                is_very_long = times > 6 and own > 10 * 2 ** facts["f"]
+                is_wrong = is_very_long or own > floor if len(length) >= 3 else is_very_long and wide == [who]
+                if len(counted) >= needed and (who in suspects or is_wrong) and ("only" not in task or who in wide):
                     out.add(who)
     absent = {who: factor for who, factor in suspects.items() if who not in updates}
     return {
@@ -240,6 +263,11 @@ def update_commitment(facts: Mapping[str, Any]) -> str:
 
 def aggregate_digest(total: Sequence[int]) -> str:
     return H("fl/aggregate/v1", struct.pack(f"<{len(total)}q", *total))
+
+
+def wide_aggregate_digest(total: Sequence[int], flags: Sequence[bool]) -> str:
+    parts = (x.to_bytes(16 if flag else 8, "little", signed=True) for x, flag in zip(total, flags, strict=True))
+    return H("fl/aggregate/v2", b"".join(parts))
 
 
 def result(facts: Mapping[str, Any]) -> str:

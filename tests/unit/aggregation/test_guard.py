@@ -106,6 +106,31 @@ def test_running_statistics_hide_no_overlong_weights_and_are_tested_themselves()
     assert list(found((30, 20), (30, 20), (1000, 20)).suspects) == ["C"]
 
 
+def test_large_running_statistics_may_differ_five_times_as_much_and_trained_weights_may_not():
+    guard = replace(GUARD, v=3, statistics=(1,))
+
+    assert not found((65, 20), (65, 20), (975, 20), guard=guard).overlong
+    assert list(found((65, 20), (65, 20), (976, 20), guard=guard).suspects) == ["C"]
+    assert list(found((64, 20), (64, 20), (193, 20), guard=guard).suspects) == ["C"]
+    assert list(found((65, 20), (65, 20), (90, 61), guard=guard).suspects) == ["C"]
+
+
+def test_a_guard_only_for_wide_updates_lists_the_others():
+    guard = GuardSpec(3, first=(0, 0), only="wide")
+
+    assert found(2, 2, 500, guard=guard) == Lengths((2, 2), {}, {"C": 25000})
+    assert list(found(2, 2, 500, guard=guard, wide=["C"]).suspects) == ["C"]
+    assert not found(200, 200, 500, guard=guard, wide=["A", "B", "C"]).overlong
+
+
+def test_of_two_updates_a_very_long_one_is_left_out_if_it_is_the_only_wide_one():
+    guard = replace(GUARD, v=3)
+
+    assert list(found(20, 200, guard=guard, wide=["B"]).suspects) == ["B"]
+    assert not found(20, 120, guard=guard, wide=["B"]).suspects
+    assert not found(100, 1000, guard=guard, wide=["A", "B"]).suspects
+
+
 def test_an_advisory_guard_lists_the_update_and_has_no_suspects():
     assert found(18, 20, 61, is_advisory=True) == Lengths((20, 20), {}, {"C": 305})
 
@@ -196,12 +221,22 @@ def test_under_version_1_a_member_can():
 LENGTH = st.sampled_from([0, 1, 4, 5, 10, 11, 30, 31, 50, 51, 66, 67, 100, 101, 400])
 UPDATES = st.dictionaries(
     st.sampled_from("ABCDEFG"),
-    st.fixed_dictionaries({"length": st.lists(LENGTH, min_size=2, max_size=2), "n": st.sampled_from([1, 2, 7, 50])}),
+    st.fixed_dictionaries(
+        {
+            "length": st.lists(LENGTH, min_size=2, max_size=2),
+            "n": st.sampled_from([1, 2, 7, 50]),
+            "is_wide": st.booleans(),
+        }
+    ),
     min_size=1,
 )
 
 
-@pytest.mark.parametrize("version", [FIRST, GUARD, STEPS], ids=["1", "2", "2 with steps"])
+@pytest.mark.parametrize(
+    "version",
+    [FIRST, GUARD, STEPS, replace(GUARD, v=3, statistics=(0,)), replace(GUARD, v=3, only="wide")],
+    ids=["1", "2", "2 with steps", "3 with statistics", "3 only wide"],
+)
 @given(st.lists(UPDATES, min_size=1, max_size=5), st.sampled_from([1, 100, 10**6]), st.sampled_from([0, 2]))
 def test_any_rounds_give_what_the_documented_rule_gives_and_keep_an_update(version, rounds, first, f):
     guard = replace(version, first=(first, first))
@@ -209,7 +244,8 @@ def test_any_rounds_give_what_the_documented_rule_gives_and_keep_an_update(versi
     for updates in rounds:
         facts = {"guard": guard.to_json(), "f": f, "before": before and before.to_json(), "updates": updates}
         lengths = {who: Length(*update["length"]) for who, update in updates.items()}
-        before = judge(lengths, {who: update["n"] for who, update in updates.items()}, guard, before, f)
+        wide = [who for who, update in updates.items() if update["is_wide"]]
+        before = judge(lengths, {who: update["n"] for who, update in updates.items()}, guard, before, f, wide)
 
         assert before.to_json() == independent.guard(facts)
         assert updates.keys() - set(before.suspects)

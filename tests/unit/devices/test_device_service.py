@@ -77,6 +77,7 @@ def test_work_names_the_round_the_task_and_the_model(caller: Caller) -> None:
         "model": {"digest": work["model"]["digest"], "size": len(blob)},
         "f": 24,
         "bound": 1 << 30,
+        "wide": 2**44,
     }
     assert caller.call("GET", f"/v1/models/{work['model']['digest']}")[2] == blob
 

@@ -22,6 +22,16 @@ def test_the_mean_is_that_of_weighted_updates() -> None:
     assert sums.mean().tolist() == [10 / 3, -4 / 3]
 
 
+def test_wide_updates_are_summed_exactly_beyond_int64_also_beside_ordinary_ones() -> None:
+    sums = ClippedSums(2)
+    sums.add(np.array([2**44, -1], np.int64), 2**21)
+    sums.add(np.array([2**44 - 6, 3], np.int64), 2**21)
+    sums.add(np.array([5, 7], np.int32), 2**22)
+
+    assert sums.total().tolist() == [2**66 + 2**23, 2**25]
+    assert sums.mean().tolist() == [2**43 + 1, 4]
+
+
 @given(st.lists(st.integers(-LARGEST, LARGEST), min_size=1, max_size=6))
 def test_norm_class_is_the_exact_bit_length_of_the_norm(values: list[int]) -> None:
     squares = sum(value * value for value in values)

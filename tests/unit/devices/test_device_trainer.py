@@ -44,6 +44,13 @@ def test_the_update_is_the_mean_of_what_each_device_learns(plant: Plant) -> None
         assert np.abs(expected).max() > 2**-10
 
 
+def test_changes_beyond_64_reach_the_organisation_unclipped(plant: Plant) -> None:
+    trainer, fast = plant.start(), replace(TASK, batch_size=64, epochs=1, learning_rate="100000")
+    gather(trainer, [plant.machine(name) for name in plant.names], fast)
+
+    assert 1000 < np.abs(trainer.train(fast, NETWORK.initial, SEED).delta.flat()).max() < 2**20
+
+
 def test_mean_is_identical_for_any_arrival_order_and_any_service_restart(
     plant: Plant, tmp_path_factory: pytest.TempPathFactory
 ) -> None:

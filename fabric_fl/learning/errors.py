@@ -24,6 +24,8 @@ _REMEDIES = {
     "FL-DATA-EMPTY": "Give at least one example.",
     "FL-DATA-TOO-MANY": "Take part with a sample of the data, or in a task with a higher max_examples.",
     "FL-DATA-COPIES": "In a task with noise, pass each record once. The task's `epochs` repeat the data.",
+    "FL-DATA-DECIMALS": "Nothing could be learnt from such a column, so ask the creator for a task with that schema. "
+    "If the rounding is intended, round the column in your table.",
     "FL-DATA-LABELS": "Number the classes from 0, as the model's output counts them.",
     "FL-DATA-WEIGHTS": "Give each training example a weight of 0 or more. The holdout cannot have weights.",
     "FL-DATA-HOLDOUT": "Give the trainer a holdout: examples that it does not train on.",

@@ -488,3 +488,27 @@ def test_a_masked_task_says_once_that_it_keeps_a_clients_first_weight(network, c
         network.train("t", client={name: Client(later if name == "East" else 10) for name in DATA})
 
     assert caplog.text.count("Org3MSP now returns") == count
+
+
+@pytest.mark.parametrize("is_cancelled", [False, True])
+def test_a_hanging_rule_is_named_and_may_finish_or_be_cancelled(network, caplog, is_cancelled):
+    release = threading.Event()
+
+    def hanging(r):
+        release.wait()
+        return shrinking(r)
+
+    hanging.__name__ = "shrinking"
+    create(network, rounds=1, aggregation=shrinking, patience_s=4)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("fabric_fl.jobs.preconditions.require_rule", lambda *_: None)  # Its trial would hang first.
+        jobs = train_apart(network, dict.fromkeys(DATA, hanging), threading.Event())
+        try:
+            wait_for(lambda: "the own rule shrinking has not returned after 2 s" in caplog.text)
+            if is_cancelled:
+                network["North"].ledger.cancel_task("t")
+            else:
+                release.set()
+            assert {job.result(60).number for job in jobs} == {0 if is_cancelled else 1}
+        finally:
+            release.set()

@@ -43,3 +43,9 @@ def test_losses_are_rounded_to_three_significant_digits():
 
 def test_rounded_proportion_never_exceeds_one():
     assert rounded_metrics({"accuracy": 999_999}, 30) == {"accuracy": 1_000_000}
+
+
+def test_a_negative_rank_statistic_has_the_steps_of_a_proportion_and_larger_values_three_digits():
+    measured = {"gini": -213_400, "r2": -987_000, "mse": 14_837_000, "gain": -1_234_567}
+
+    assert rounded_metrics(measured, 40) == {"gini": -200_000, "r2": -1_000_000, "mse": 14_800_000, "gain": -1_230_000}

@@ -264,3 +264,15 @@ def test_data_that_are_not_columns_of_numbers_are_rejected(data, said):
 )
 def test_each_librarys_missing_value_is_missing(data):
     np.testing.assert_array_equal(Columns.of(data).values, [[1], [np.nan]])
+
+
+def test_members_are_told_of_a_column_whose_scale_differs_tenfold(network, notices):
+    data = {name: table(100, 0) for name in NAMES}
+    data["South"] = data["South"].assign(tiny=100 * data["South"]["tiny"], smokes=False, steady=1e6)
+
+    network.column_statistics("scales", data)
+
+    south, others = (data[name]["tiny"].std(ddof=0) for name in ("South", "North"))
+    found = [notice for notice in notices if "tenfold" in notice]
+    assert len(found) == 3
+    assert sum(f"{south:.3g} against {others:.3g} in the column 'tiny'. Check" in notice for notice in found) == 1

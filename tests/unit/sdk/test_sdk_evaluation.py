@@ -115,7 +115,6 @@ def test_under_masked_only_all_publish_rounded_metrics_and_later_tasks_are_not_h
 @pytest.mark.parametrize(
     ("options", "said"),
     [
-        ({"metrics": ["wrong"]}, "cannot round wrong"),
         ({"metrics": "auc"}, "Give a list of names"),
         ({"evaluate": lambda *_: {"auc": 1}}, "must return a number under the name loss"),
     ],

@@ -105,6 +105,10 @@ class Rounds:
         self._paused, self._thread, self._is_left = getcurrent(), threading.current_thread(), False
         try:
             self._paused.parent.switch(job)
+        except _LoopLeftError:
+            with suppress(Exception):  # The body may have broken the model.
+                self._load(given)  # The user's own arrays get the round's global weights back.
+            raise
         finally:
             self._paused = None
         return self._model

@@ -123,7 +123,6 @@ def test_a_share_is_held_out_of_a_data_set_unless_it_augments(keras, tmp_path, c
     batches = tf.data.Dataset.from_tensor_slices((x, x)).shuffle(100).batch(8)
 
     assert 70 <= task.trainer(batches, 0.2, model=model).num_examples(task.training) <= 90
-    assert "has batches of 8" in caplog.text
     augmented = batches.map(lambda x, y: (x + tf.random.uniform(()), y + 1000))
     assert task.trainer(augmented, 0.2, model=model).num_examples(task.training) == 100
     assert "gives no scores" in caplog.text

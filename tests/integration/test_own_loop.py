@@ -142,6 +142,7 @@ def test_leaving_the_loop_sends_nothing_and_a_new_loop_repeats_the_round(north, 
     wait_until_job_threads_end()
     assert is_lock_free()
     assert f"You have left the loop of {task}" in caplog.text
+    assert model[0].tolist() == [1, 1]
     for job in rounds:
         repeated.append((job.round, model[0][0]))
         model[0] += 10

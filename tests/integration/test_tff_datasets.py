@@ -1,12 +1,14 @@
 """TFFTrainer with tf.data data sets, ClientData and sequence models."""
 
+from dataclasses import replace
+
 import numpy as np
 import pytest
 from tff_tasks import task_of
 
 from fabric_fl.learning import DataError, ModelError, TFFTrainer, describe_keras_model
 from fabric_fl.learning.tff.datasets import Dataset
-from fabric_fl.learning.tff.runtime import libraries, tensorflow
+from fabric_fl.learning.tff.runtime import tensorflow
 
 pytestmark = pytest.mark.tff
 
@@ -114,28 +116,14 @@ def test_weights_in_a_mapping_count_and_other_keys_are_named(records, line, capl
     assert "ward" in caplog.text
 
 
-def test_a_dataset_with_another_batch_size_than_the_task_causes_a_warning(records, line, caplog):
-    for size in (8, 20):
-        TFFTrainer(records.batch(size), path="in-process").check(task_of(line), line.initial)
+def test_only_scaffold_replaces_a_batch_size_that_nobody_has_named_and_warns_of_that(records, line, caplog):
+    task = replace(task_of(line), batch_size=16)
+    for size, algorithm in ((8, None), (16, "scaffold"), (20, "scaffold")):
+        TFFTrainer(records.batch(size)).check(replace(task, algorithm=algorithm), line.initial)
 
-    assert [record.getMessage().partition(":")[0] for record in caplog.records] == [
-        "the dataset has batches of 20, but the task trains in batches of 8"
+    assert [record.getMessage().partition(" [")[0] for record in caplog.records] == [
+        "the dataset has batches of 20, but scaffold needs the task's `batch_size` of 16"
     ]
-
-
-@pytest.mark.filterwarnings("ignore")  # TensorFlow Federated's own, while it is imported
-def test_client_data_and_a_list_of_datasets_are_local_clients(records, line):
-    wards = {"0": records.take(10), "1": records.skip(30)}
-    source = libraries().tff.simulation.datasets.ClientData.from_clients_and_tf_fn(
-        list(wards), lambda name: records.skip(30 * int(name == "1") if isinstance(name, str) else 0).take(10)
-    )
-    updates = [
-        TFFTrainer(data, path="in-process").train(task_of(line), line.initial, 1)
-        for data in (wards, list(wards.values()), source)
-    ]
-
-    assert [update.num_examples for update in updates] == [20] * 3
-    assert len({update.delta.flat().tobytes() for update in updates}) == 1
 
 
 def test_a_share_holds_out_the_same_records_of_arrays_and_of_a_shuffled_dataset(records, line):

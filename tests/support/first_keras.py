@@ -202,18 +202,17 @@ class FirstKerasChecks:
         assert [each.get_weights()[0].item() for each in (result.model, model)] == pytest.approx([1 + 1.5, 0])
         assert network["South"].evaluate(result.committed, FAR) == {"loss": pytest.approx(47.5)}
 
-    def test_a_builders_model_gets_class_weights_and_publishes_its_metrics(self, keras, tmp_path, caplog):
+    def test_a_builders_model_gets_class_weights_and_publishes_its_metrics(self, keras, tmp_path):
         def build():
             model = step_counter(keras, "sgd")
             model.compile(keras.optimizers.SGD(0.1), "mae", metrics=["binary_accuracy", keras.metrics.AUC()])
             return model
 
-        task, ones = OwnTask(tmp_path, build, batch_size=40, metrics=["auc"], learning_rate=7), (FAR[0], FAR[0])
+        task, ones = OwnTask(tmp_path, build, batch_size=40, metrics=["auc"]), (FAR[0], FAR[0])
         trainer = task.trainer(ones, ones, model=build, class_weight={0: 1, 1: 3})
 
         assert trainer.train(task.training, task.initial, 1).delta.arrays()[0].item() == pytest.approx(-0.3)
         assert trainer.evaluate(task.training, task.initial).keys() == {"loss", "accuracy", "auc"}
-        assert "learning rate and decay of own have no effect" in caplog.text
 
     def test_a_model_that_is_not_compiled_is_told_so(self, keras, tmp_path):
         model = keras.Sequential([keras.Input((1,)), keras.layers.Dense(1)])

@@ -17,7 +17,6 @@ from fabric_fl.learning.factory import trainer_for_task
 from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.copies import checked_reduction, copy_of
 from fabric_fl.learning.own_code.models import SharedModel
-from fabric_fl.notices import WarningError
 
 LINE = (X[:16], X[:16, :1])
 ONE_WEIGHT_EACH = (np.eye(12, dtype="f4"), np.ones((12, 1), "f4"))
@@ -66,17 +65,14 @@ class KerasProgramChecks:
             network["North"].creator.is_simulated = False
             yield network["North"]
 
-    def test_a_simulation_is_not_told_to_share_the_models_code_unless_that_is_an_error(
-        self, keras, tmp_path, caplog, monkeypatch
-    ):
+    def test_only_a_creator_outside_a_simulation_gets_a_note_to_share_the_models_code(self, keras, tmp_path):
         model = compiled(keras, scaled_dense(keras, 1))
-        with network_in_memory(tmp_path, None, names=["North"]) as network:
-            network["North"].create_task("t", model, **UNSCORED)
-            assert "FL-WARN-KERAS-FIT" not in caplog.text
+        with network_in_memory(tmp_path, said := [], names=["North"]) as network:
+            network["North"].create_task("simulated", model, **UNSCORED)
+            network["North"].creator.is_simulated = False
+            network["North"].create_task("real", model, **UNSCORED)
 
-            monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-KERAS-FIT")
-            with pytest.raises(WarningError, match="needs the model's code"):
-                network["North"].create_task("strict", model, **UNSCORED)
+        assert [notice.split()[0] for notice in said if notice.code == "FL-NOTE-KERAS-FIT"] == ["real"]
 
     def test_a_layer_without_get_config_trains_and_each_result_has_its_own_weights(self, keras, me, tmp_path, caplog):
         model, rounds = compiled(keras, scaled_dense(keras, 1, factor=4.0)), []
@@ -212,7 +208,7 @@ class KerasProgramChecks:
             ({"training": {"algorithm": "fedprox", "mu": 0.1}}, "Without `algorithm`"),
             ({"training": {"algorithm": "scaffold"}}, "Without `algorithm`"),
             ({"privacy": {"epsilon": 3}, "purpose": "care"}, "ScaledDense"),
-            ({"loss": "mae", "training": {"learning_rate": 1}}, "leave out `loss` and `learning_rate`"),
+            ({"loss": "mae", "optimizer": "adam"}, "leave out `loss` and `optimizer`"),
         ],
     )
     def test_no_task_is_created_whose_settings_keras_fit_would_ignore(self, keras, me, fields, said):
@@ -294,7 +290,7 @@ class TensorFlowChecks:
 
         data = tf.data.Dataset.from_tensor_slices(ONE_WEIGHT_EACH).batch(2).repeat(None if is_endless else 1)
 
-        assert records_by_round(keras, tmp_path, data, batch_size=16, examples=12) == IN_TURN
+        assert records_by_round(keras, tmp_path, data, batch_size=None, examples=12) == IN_TURN
 
     @pytest.mark.parametrize("name", ["loss", "distance"])
     def test_a_test_step_gives_scores_if_it_returns_a_loss(self, keras, tmp_path, caplog, name):

@@ -144,14 +144,14 @@ def test_wrong_arguments_are_rejected_before_joining(line, arguments, kind, said
         line.trainer(**{"data": DATA, "holdout": DATA, "model": LINE, "fit": step, "evaluate": loss} | arguments)
 
 
-@pytest.mark.parametrize("model", ["net.pt", [np.arange(3)], [np.array([np.inf])], {"w": np.ones(2, complex)}, None])
+@pytest.mark.parametrize("model", ["net.pt", [np.arange(3)], [np.array([np.inf])], {"w": np.array(["a"])}, None])
 def test_a_model_without_usable_weights_is_rejected(model):
     with pytest.raises(ModelError):
         fl.weights_of(model)
 
 
 def test_an_unknown_kind_of_model_is_named_with_the_ways_to_train_it():
-    with pytest.raises(ModelError, match="the model is no array of real numbers, but a Random") as raised:
+    with pytest.raises(ModelError, match="the model is no array of numbers, but a Random") as raised:
         fl.weights_of(random.Random())
 
     assert "the kind `trees`" in raised.value.remedy

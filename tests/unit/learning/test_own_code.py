@@ -209,15 +209,24 @@ def test_an_accuracy_under_another_name_stays_local_unless_the_task_names_it(tmp
     assert not caplog.text
 
 
-@pytest.mark.parametrize("count", [37, 37.0, 1, np.int64(0), -0.5])
-def test_a_masked_task_rejects_a_metric_that_is_no_proportion(tmp_path, count):
-    def trainer(**fields):
-        task = OwnTask(tmp_path, LINE, masking={"groups": 1}, **fields)
-        return task.trainer(DATA, DATA, model=LINE, fit=step, evaluate=lambda *_: {"loss": 70.0, "sick": count})
+@pytest.mark.parametrize(
+    ("value", "is_count"),
+    [
+        (37, True),
+        (37.0, True),
+        (1, True),
+        (np.int64(0), True),
+        (-0.5, False),
+        (1.0, False),
+        (14.8, False),
+        (2e9, False),
+    ],
+)
+def test_a_masked_task_publishes_any_metric_but_a_count(tmp_path, value, is_count):
+    task = OwnTask(tmp_path, LINE, masking={"groups": 1}, metrics=["sick"])
+    trainer = task.trainer(DATA, DATA, model=LINE, fit=step, evaluate=lambda *_: {"loss": 70, "sick": value})
 
-    trainer()
-    with pytest.raises(TrainerError, match="cannot round sick"):
-        trainer(metrics=["sick"])
+    assert trainer.evaluate(task.training, task.initial) == {"loss": 70} | ({} if is_count else {"sick": value})
 
 
 def test_arguments_without_effect_cause_a_warning(line, caplog):

@@ -32,4 +32,4 @@ def test_negative_and_large_metrics_are_published_and_counts_are_not(tmp_path):
         assert published == [{"gini": -0.2, "loss": 13.7, "mse": 14.8}] * 4
         assert "missed" not in str(tested)
         assert "missed" in me.evaluate(result.committed, DATA["North"], evaluate=evaluate, build=FIRST)
-        assert (me.best("t").number, me.best("t", metric="gini").number) == (3, 3)
+        assert (me.best("t").number, me.best("t", metric="gini", direction="max").number) == (3, 3)

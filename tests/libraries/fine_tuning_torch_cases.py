@@ -3,6 +3,7 @@
 import copy
 import re
 import sys
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import numpy as np
@@ -249,13 +250,6 @@ def test_shuffled_batches_get_no_warning_and_lazy_arrays_are_not_loaded(tmp_path
     assert (codes(caplog), held_out.reads) == ([], reads)
 
 
-def test_a_masked_task_still_counts_any_holdout_so_that_it_withholds_the_metrics_of_a_tiny_one(tmp_path):
-    task = OwnTask(tmp_path, build(), masking=True)
-    trainer = task.trainer(DATA, Batches(), model=build, fit=step, evaluate=lambda *_: 1.0)
-
-    assert trainer.holdout_examples(task.training, task.initial) == 3
-
-
 def test_the_check_reads_no_example_itself(tmp_path):
     holdout = own_generator()
     task = OwnTask(tmp_path, build())
@@ -367,12 +361,12 @@ class Batches:
     ("data", "count"),
     [(Graph(), None), ({"graph": Graph()}, None), (Batches(), None), (Rows(), 3), ([Graph()] * 5, 5), (Records(), 48)],
 )
-def test_a_len_that_may_not_count_records_gets_a_warning_and_leaves_a_holdout_uncounted(tmp_path, caplog, data, count):
+def test_a_len_that_may_not_count_records_needs_examples_and_leaves_a_holdout_uncounted(tmp_path, caplog, data, count):
     task, code = OwnTask(tmp_path, build()), {"model": build, "fit": step, "evaluate": lambda *_: 1.0}
-    task.trainer(data, data, examples=7, **code)
+    trainer = task.trainer(data, data, examples=7, **code)
+
+    with nullcontext() if count else pytest.raises(fl.FabricFLError, match="whose `len` may count"):
+        task.trainer(data, data, **code)
+
     assert not codes(caplog)
-
-    trainer = task.trainer(data, data, **code)
-
-    assert ("weighted as 3 examples" in caplog.text) == (count is None)
     assert trainer.holdout_examples(task.training, task.initial) == count

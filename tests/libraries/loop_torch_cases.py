@@ -55,7 +55,10 @@ with fl.connect(sys.argv[1]) as me:
                 break
     seen["loop"] = net.module.weight.item(), me.result("loop").model.weight.item()
 
-    me.train("apart", loader, model=line(), fit=step)
+    try:
+        me.train("apart", loader, model=line(), fit=step)
+    except fl.FabricFLError as error:
+        seen["apart"] = error.message
 
 with fl.connect(sys.argv[2]) as me:
     try:
@@ -196,9 +199,9 @@ def test_a_job_warns_of_torchruns_port(ranks):
     assert "FL-WARN-OPEN-PORT" in ranks[1]
 
 
-def test_ranks_that_train_separate_models_get_one_warning(north, ranks):
-    assert ranks[1].count("only those of rank 0 are sent") == 1
-    assert north.latest("apart").tensors.arrays()[0].item() == 2
+def test_ranks_that_train_separate_models_stop_before_an_update(north, ranks):
+    assert ["the ranks have different weights" in own["apart"] for own in ranks[0]] == [True, True]
+    assert north.ledger.updates("apart", 1) == ()
 
 
 def test_an_evaluate_that_would_wait_for_the_other_rank_is_rejected_before_an_update(north, ranks):

@@ -101,17 +101,17 @@ def test_a_stopped_job_leaves_the_last_committed_model_and_its_own_local_arrays(
 
 
 @pytest.mark.parametrize("is_described", [False, True], ids=["own fit", "built-in loop"])
-def test_a_call_for_an_ended_task_leaves_the_module_untouched(me, is_described):
+def test_a_call_for_an_ended_task_gives_the_module_the_global_model(me, is_described):
     net, code = build(), {} if is_described else {"fit": fit, "evaluate": evaluate}
     described = {"input": (4,), "loss": "sparse_categorical_crossentropy_from_logits"} if is_described else {}
     me.create_task("t", net if is_described else fl.weights_of(net), rounds=1, **described)
     me.train("t", (X, Y), holdout=0.3, model=net, **code)
+    committed = weights(net)
     step(net)
-    tuned = weights(net)
 
     me.train("t", (X, Y), holdout=0.3, model=net, **code)
 
-    assert torch.equal(weights(net), tuned)
+    assert torch.equal(weights(net), committed)
 
 
 def test_a_result_keeps_its_changes_if_each_built_model_has_the_same_frozen_backbone(me):
@@ -317,10 +317,10 @@ def test_a_loader_that_accelerate_has_prepared_counts_its_records(tmp_path, capl
     assert not codes(caplog)
 
 
-def test_a_list_of_loaders_counts_as_its_length_with_a_warning_unless_the_examples_are_given(tmp_path, caplog):
+def test_a_list_of_loaders_needs_its_examples(tmp_path, caplog):
     task, loaders = OwnTask(tmp_path, build()), [DataLoader(TensorDataset(X, Y), 16)] * 2
     assert task.update(loaders, model=build, fit=fit, examples=120).num_examples == 120
     assert not codes(caplog)
 
-    assert task.update(loaders, model=build, fit=fit).num_examples == 2
-    assert "weighted as 2 examples, the `len` of its list of DataLoader objects" in caplog.text
+    with pytest.raises(fl.FabricFLError, match="cannot be counted in this list of DataLoader objects"):
+        task.update(loaders, model=build, fit=fit)

@@ -175,16 +175,15 @@ def corrected(task, initial):
         (descent(on_copy=True), "has trained a copy"),
     ],
 )
-def test_a_fit_that_breaks_scaffold_is_rejected_or_in_a_described_task_warned_of(tmp_path, caplog, fit, said):
+def test_a_fit_that_breaks_scaffold_is_rejected_also_in_a_described_task(tmp_path, fit, said):
     line, data = nn.Linear(4, 1), (X, X[:, :1])
     task = OwnTask(tmp_path, line, training={"algorithm": "scaffold"})
     with pytest.raises(TrainerError, match=said):
         task.trainer(data, model=line, fit=fit).train(corrected(task.training, task.initial), task.initial, 1)
 
     described, trainer = describe_torch_model(line, "mean_squared_error", (4,)), TorchTrainer(data, model=line, fit=fit)
-    for _ in range(2):
+    with pytest.raises(TrainerError, match=said):
         trainer.train(corrected(task_of(described, algorithm="scaffold"), described.initial), described.initial, 1)
-    assert caplog.text.count(said) == 1
 
 
 def test_a_comparison_gives_the_users_module_its_weights_back(tmp_path):

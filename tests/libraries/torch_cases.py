@@ -318,7 +318,7 @@ class Files(Dataset):
 
 def test_data_sets_loaders_and_arrays_give_the_same_update():
     description = described()
-    task = task_of(description)
+    task = replace(task_of(description), named=("batch_size",))
     forms = [(X[:50], Y[:50]), Files(50), DataLoader(Files(50), batch_size=7, shuffle=True)]
     trained = [TorchTrainer(data, model=network()).train(task, description.initial, 5).delta for data in forms]
     assert trained[0] == trained[1] == trained[2]

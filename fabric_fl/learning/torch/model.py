@@ -79,12 +79,6 @@ class TaskModule:
         self._trained = set(_trained_names(net, recipe))
         for name, parameter in net.named_parameters():
             parameter.requires_grad_(name in self._trained)
-            if name in self._trained and parameter.is_complex():
-                raise ModelError(
-                    f"{name} is complex, and a task that describes its module holds only real weights",
-                    code="FL-MODEL-SHAPE",
-                    remedy="Create the task from `fl.weights_of(module)`, and train with your own `fit`.",
-                )
         # layers whose own parameters are trained; the statistics of other normalisations are frozen with them
         self._learning = {
             prefix
@@ -436,6 +430,7 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
     adapted = None if lora is None else dict(lora)
     recipe = Recipe(factory, dict(args or {}), trained, adapted, versions_of(factory), classes=classes)
     recipe.check()
+    _require_real_weights(net, recipe)
     module = TaskModule(net, recipe)
     probe = Probe(shape, below)
     answers = module.probe_outputs(probe)
@@ -462,6 +457,19 @@ def describe_torch_model(  # noqa: D417 - Recipe describes the other arguments
     except BlobError as error:
         raise ModelError(f"the weights cannot be sent: {error.message}", code="FL-MODEL-SHAPE") from error
     return ModelDescription(KIND, described.to_text(), loss, initial)
+
+
+def _require_real_weights(net: Any, recipe: Recipe) -> None:
+    """Raise ModelError for a complex parameter that is meant to train, because `TaskModule` would freeze it."""
+    require_module(net)
+    named = unwrapped(net).named_parameters() if recipe.trained or recipe.lora is None else ()
+    for name, part in named:
+        if part.is_complex() and part.requires_grad and _matches_trained_patterns(name, recipe):
+            raise ModelError(
+                f"{name} is complex, and a task that describes its module trains only real weights",
+                code="FL-MODEL-SHAPE",
+                remedy="Create the task from `fl.weights_of(module)`, and train with your own `fit`. Or freeze it.",
+            )
 
 
 def _are_probabilities(outputs: Array) -> bool:

@@ -87,6 +87,21 @@ class Decline(Record):
 
 
 @dataclass(frozen=True)
+class Consent(Record):
+    """``consent/<task>/<msp>/<scope>``: ``{"task","participant","scope"}``: sums may reveal this organisation's update.
+
+    `scope` is "task" for the sums of this task, or "leaving" for those of later tasks without the organisation.
+    """
+
+    PREFIX = "consent"
+    KEY = ("task", "participant", "scope")
+
+    task: str
+    participant: str
+    scope: str
+
+
+@dataclass(frozen=True)
 class Masking(Record):
     """``masking/<task>/<msp>``: a trainer has joined a task with secure aggregation, with its public key and weight.
 

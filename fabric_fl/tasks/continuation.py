@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import Any
 
+from fabric_fl.aggregation import digest
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
@@ -34,6 +35,7 @@ def next_task(
     plain: bool = False,
     sitting_out: Collection[str] = (),
     lengths: Lengths | None = None,
+    redrawn: bytes | None = None,
 ) -> TaskDraft:
     """Draft a task that continues training for an earlier task's remaining rounds, or that repeats its analysis.
 
@@ -47,6 +49,7 @@ def next_task(
         plain: Whether to turn off masking (secure aggregation). Updates of 16 bits per weight then get 8.
         sitting_out: Organisations that no longer train, but still validate.
         lengths: What the earlier task's guard had found at that model.
+        redrawn: New initial weights, from which the new task trains all rounds again, for the remaining reward budget.
 
     Raises:
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
@@ -68,7 +71,7 @@ def next_task(
         raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
     spec = inheritable_fields(task)
     require_no_own_rule(spec)
-    left = max(1, task.rounds - head.j)
+    left, initial = max(1, task.rounds - head.j), redrawn or newest
     spec |= {
         "id": name,
         "trainers": trainers,
@@ -76,9 +79,9 @@ def next_task(
         "q": max(len(validators) // 2 + 1, min(task.q, len(validators))),
         "k": min(task.k, len(trainers)),
         "min_updates": min(task.min_updates, task.k, len(trainers)),
-        "rounds": left,
+        "rounds": task.rounds if redrawn else left,
         "budget": task.budget * left // task.rounds,
-        "model": {**spec["model"], "initial": head.model, "size": len(newest)},
+        "model": {**spec["model"], "initial": digest(initial), "size": len(initial)},
     }
     if task.masking is not None and plain:
         del spec["masking"]
@@ -94,8 +97,8 @@ def next_task(
         spec |= _masking_fields(task, trainers)
     if task.min_updates >= task.aggregation.groups:  # Its creator has not asked for fewer updates than the rule needs.
         require_enough_for_rule(spec, f" in a task file with `model: {{from: {task.id}}}`")
-    spec = with_guard(spec, newest, inherited_choice(task, spec), inherited_lengths(task, lengths, spec))
-    return TaskDraft(spec, newest)
+    usual = None if redrawn else inherited_lengths(task, lengths, spec)
+    return TaskDraft(with_guard(spec, initial, inherited_choice(task, spec), usual), initial)
 
 
 def _masking_fields(task: Task, trainers: list[str]) -> dict[str, Any]:

@@ -60,6 +60,7 @@ def a_masked_task(market: Market) -> None:
     for who in THREE:
         market.call(who, "masks:Join", "t3", {"public": H("key", who)[:62] + "00", "num_examples": 1})
     market.call(ORG1, "masks:Rehearse", "t3", 1, {"masked": "00" * 256})
+    market.call(ORG1, "tasks:Consent", "t3", "leaving")
     market.call(ORG1, "updates:Publish", "t3", 1, {"digest": H("blob"), "size": 1})
 
 

@@ -67,7 +67,7 @@ class Rounds:
         task = {"spec": spec, "sponsor": who, "escrow": spec["budget"], "status": "running", "cancel": set()}
         task |= {"votes": {}, "elections": {}, "judged": 0, "best_j": None, "stopped": None}
         task |= {"joined": set(), "standings": {}, "keys": {}, "rehearsed": {}, "digests": {}, "checked": {}}
-        task["declined"] = set()
+        task["declined"], task["consents"] = set(), set()
         self.tasks[spec["id"]] = task | {"j": 0, "base": spec["model"]["initial"], "unsettled": [], "rounds": []}
         self.open_round(self.tasks[spec["id"]], [])
         if self.waits(self.tasks[spec["id"]]):
@@ -160,6 +160,14 @@ class Rounds:
         if who not in task["declined"]:
             require(who in task["spec"]["trainers"] and task["status"] == "running" and who not in task["joined"])
             task["declined"].add(who)
+            self.wrote = True
+
+    def tasks_consent(self: Model, who: str, name: str, scope: str) -> None:
+        require(self.active(who) and name in self.tasks)
+        task = self.tasks[name]
+        require(scope == "task" or who in task["spec"]["trainers"])
+        if (who, scope) not in task["consents"]:
+            task["consents"].add((who, scope))
             self.wrote = True
 
     def arrive(self: Model, task: dict[str, Any], who: str) -> None:
@@ -448,7 +456,7 @@ class Rounds:
         failed = [*missed, *invalid]
         self.follow(task, [trainer for trainer in round_["moved"] if trainer not in failed] + failed)
 
-    def rounds_abort(self: Model, _who: str, name: str, number: int) -> None:
+    def rounds_abort(self: Model, who: str, name: str, number: int, when: str = "") -> None:
         task, round_ = self.find(name, number)
         if round_["status"] == "aborted":
             return
@@ -459,6 +467,8 @@ class Rounds:
             self.rerun(
                 task, round_, self.missing(round_), {trainer for trainer in said if said.count(trainer) >= round_["q"]}
             )
+        elif when and who == task["sponsor"] and who in task["cancel"] and self.seen(round_)["status"] == "open":
+            self.rerun(task, round_, [])
         else:
             require(not round_["updates"] and (self.ending(task) or task["stopped"] is not None))
             self.rerun(task, round_, [])

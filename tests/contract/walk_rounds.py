@@ -478,6 +478,8 @@ class RoundCalls:
         if kind == 14:
             join: list[Call] = [(who, "tasks:Join", name), (self.pick(task["spec"]["trainers"]), "tasks:Join", name)]
             join.append((self.pick(task["spec"]["trainers"]), "tasks:Decline", name))
+            if number % 2 == 0:  # A first round needs its joins.
+                join[0] = (who, "tasks:Consent", name, ("task", "leaving")[number % 4 // 2])
             return self.pick([*join, (self.pick([task["sponsor"], who]), "tasks:Start", name)])
         if kind == 9:
             claim = {"term": round_["term"], "validators": sorted({voter, who}), "q": self.pick([2, 1])}

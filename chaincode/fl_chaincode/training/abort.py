@@ -10,20 +10,24 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from types import MappingProxyType
 
-from fl_chaincode import lookup
+from fl_chaincode import access, lookup
 from fl_chaincode.caller import Caller
 from fl_chaincode.errors import FLError
 from fl_chaincode.incentives import settlement
-from fl_chaincode.records import ABORT, ABORTED, COMMITTED, OPEN, RUNNING, WAITING, Reveal, Round, Vote
+from fl_chaincode.records import ABORT, ABORTED, COMMITTED, OPEN, RUNNING, WAITING, Cancellation, Reveal, Round, Vote
 from fl_chaincode.state import KeyReader, Reader, Writer
 from fl_chaincode.training import cancellation, next_round, selection
 from fl_chaincode.training.quorum import current_attestations, fetched_by_quorum
 
+NOW = "now"
 
-def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
+
+def abort(state: Writer, caller: Caller, task_id: str, number: int, when: str | None = None) -> Round:
     """Abort a round if a quorum of its validators has voted to abort its current attempt.
 
-    No votes are needed if the task is about to end and nobody has submitted to the round: nothing is lost then.
+    No votes are needed if the task is about to end and nobody has submitted to the round: nothing is lost then. With
+    `when` set to "now", the creator of a task that it has cancelled needs none either, while the round still takes
+    updates: no file has left its trainer yet, so the creator gets nothing unpaid.
     """
     stored = lookup.round_record(state, task_id, number)
     if stored.status == ABORTED:
@@ -34,10 +38,20 @@ def abort(state: Writer, _caller: Caller, task_id: str, number: int) -> Round:
     votes = lookup.votes(state, round_, ABORT, round_.attempt)
     if len(votes) >= round_.q and round_.status != WAITING:
         return rerun(state, round_, missed(state, round_), blamed_by_quorum(round_, votes))
+    if when == NOW and round_.status == OPEN and _may_end_now(state, caller, task_id):
+        return rerun(state, round_, ())
     if lookup.submitters(state, stored) or not _is_task_ending(state, round_):
         lookup.started_round(state, task_id, number)  # It raises the clearer error if the task has not started.
         raise FLError("FL-ROUND-VOTES", f"{len(votes)} of {round_.q} votes to abort attempt {round_.attempt}")
     return rerun(state, round_, ())
+
+
+def _may_end_now(state: Writer, caller: Caller, task_id: str) -> bool:
+    """Return whether the caller has created the task, and has cancelled it."""
+    if caller.msp_id != lookup.task(state, task_id).sponsor:
+        return False
+    access.check_role(caller, "coordinator")
+    return state.get(Cancellation, task_id, caller.msp_id) is not None and state.has_level(5)
 
 
 def awaited(state: Reader, task_id: str, number: int) -> list[str]:

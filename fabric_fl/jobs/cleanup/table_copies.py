@@ -12,7 +12,7 @@ from typing import NamedTuple
 from fabric_fl.data.identifiers import is_rounded
 from fabric_fl.data.subject_ids import fingerprint, possible_fingerprints
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS, stored_patients
+from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS, TRAINING, stored_patients
 from fabric_fl.learning.errors import DataError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.display_names import listed
@@ -68,7 +68,7 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Erasure:
         raise DataError(message, code="FL-DATA-INVALID", remedy="Give the person's number with all its digits.")
     patients = stored_patients(private, possible_fingerprints(name)) or [fingerprint(name)]
     is_running = partial(_is_task_running, ledger)
-    histories = [DifferencingGuard(private, history) for history in (TOTALS, METRICS)]
+    histories = [DifferencingGuard(private, history) for history in (TOTALS, METRICS, TRAINING)]
     unsearchable = dict.fromkeys(task for history in histories for task in history.unsearchable_tasks())
     found = dict.fromkeys(
         task for history in histories for patient in patients for task in history.forget_patient(patient, is_running)

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.roles.consent_check import ConsentCheck
 from fabric_fl.jobs.roles.copy_check import CopyCheck
+from fabric_fl.jobs.roles.repetition_check import RepetitionCheck
 from fabric_fl.learning import DataError, ModelError
 from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.registry import kind_of
@@ -12,6 +14,7 @@ from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import (
     check_trainer_outputs,
 )
+from fabric_fl.ledger.taskgroup import EVALUATION
 from fabric_fl.notices import Notice
 from fl_chaincode.records import Task
 
@@ -21,15 +24,20 @@ class TrainerCheck:
 
     Attributes:
         selection: Chooses the records to train on; None if all are used.
+        repetition: Chooses them for a trainer that `selection` cannot ask, unless the job is simulated.
         copies: Finds copies of records in a task with noise.
     """
 
-    def __init__(self, context: JobContext) -> None:
+    def __init__(self, context: JobContext, consent: ConsentCheck) -> None:
         self._context = context
         self._has_passed = False
         self.copies = CopyCheck(context)
         is_filtered = filters_examples(context.task)
         self.selection = ExampleFilter(context.training, context.trainer, context.private) if is_filtered else None
+        is_own = is_filtered and context.task.model.kind != EVALUATION and abilities(context.trainer).select is None
+        self.repetition = (
+            RepetitionCheck(context, consent) if is_own and not context.organisation.is_simulated else None
+        )
 
     def check_once(self, model: ModelBlob) -> None:
         """Raise an error if the trainer or its data do not fit the task and this model, unless they have passed."""
@@ -38,6 +46,8 @@ class TrainerCheck:
             self._context.trainer.check(self._context.training, model)
             if self.selection is not None and self.selection.choose():
                 self._context.trainer.check(self._context.training, model)  # the selected records may be too few
+            if self.repetition is not None:
+                self.repetition.choose()
             if self._context.task.data is not None:
                 from fabric_fl.jobs.tabular.single_record import require_no_single_record
 

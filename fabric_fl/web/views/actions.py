@@ -124,8 +124,10 @@ def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
     if ticked := frozenset(form.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)
         without, including = tuple(sorted(before - ticked)), tuple(sorted(ticked - before))
-    name, plain = form.text("name"), form.ticked("plain")
-    return actions.continue_task(own.connected, task, name, without=without, including=including, plain=plain)
+    name, plain, restart = form.text("name"), form.ticked("plain"), form.ticked("restart")
+    return actions.continue_task(
+        own.connected, task, name, without=without, including=including, plain=plain, restart=restart
+    )
 
 
 def members_of(organisation: Organisation, *, signs: bool = True) -> Members:

@@ -1,0 +1,87 @@
+"""Keep a masked task that repeats another from showing the few records that a user's own code has added or lost."""
+
+from __future__ import annotations
+
+from functools import cached_property
+
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.roles.consent_check import ConsentCheck
+from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.learning.disclosure.repeated_records import RepeatedRecords
+from fabric_fl.learning.errors import DataError
+from fabric_fl.learning.trainer import abilities
+from fabric_fl.notices import Notice
+from fl_chaincode.records import FINISHED
+
+
+class RepetitionCheck:
+    """Excludes such records, and asks for the organisation's consent only if that is impossible.
+
+    It is for trainers without `select`, whose records `ExampleFilter` cannot compare.
+    """
+
+    def __init__(self, context: JobContext, consent: ConsentCheck) -> None:
+        self._context, self._consent = context, consent
+        self._chosen: RecordHashes | None = None  # None if the records cannot be read one by one.
+        self._has_noted = False
+
+    def choose(self) -> None:
+        """Make the trainer train only on the records that the task may use.
+
+        Raises:
+            ExposureError: Too many would have to be excluded, and the organisation has not agreed.
+        """
+        context, can = self._context, abilities(self._context.trainer)
+        if can.training_digests is None or can.limit_training is None or (digests := can.training_digests()) is None:
+            return
+        self._chosen = read = self._history.hashes_of(digests)
+        try:
+            choice = self._history.allowed(read)
+        except DataError:
+            self._ask(", ".join(sorted({earlier.task for earlier in self._history.others()})))
+            return
+        if not choice.taken.all():
+            can.limit_training(choice.taken)
+            self._chosen = read.take(choice.taken)
+            text = (
+                f"{context.task.id} starts from a model on which you have trained before, and uses "
+                f"{len(self._chosen):,} of your {len(read):,} records. {choice.why_of_arrays}"
+            )
+            context.notify(Notice("FL-WARN-EXCLUDED-RECORDS", text))
+
+    def after_training(self, j: int, examples: int) -> None:
+        """Store which records this job trains on, before it sends its first update, which is for model `j`.
+
+        Raises:
+            ExposureError: They cannot be read, their number has changed slightly, and the organisation has not agreed.
+        """
+        if self._has_noted:
+            return
+        if self._chosen is None and j == 1 and (earlier := self._history.with_nearly(examples)):
+            self._ask(earlier)
+        self._history.note(int(examples) if self._chosen is None else self._chosen)
+        self._has_noted = True
+
+    def _ask(self, earlier: str) -> None:
+        task = self._context.task.id
+        if not self._context.has_sent():
+            self._consent.require_own(
+                f"everybody could work out the few records in which your data for {task} differ from those for "
+                f"{earlier}, which has trained from the same model",
+                f"Use the earlier records, or ask the creator for `fabric-fl task next {task} NAME --restart`.",
+            )
+
+    @cached_property
+    def _history(self) -> RepeatedRecords:
+        """The history, for the tasks that may have trained from this task's first model."""
+        context = self._context
+        task, ledger = context.task, context.ledger.tolerant()
+        repeated = set()
+        for model in ledger.models_with_digest(task.model.initial):
+            head = ledger.head(model.task)
+            # A task that was cut short may have had a round from its last model, which a restored ledger has lost.
+            if model.j < head.j or head.status != FINISHED:
+                repeated.add(model.task)
+        if context.has_begun():  # Otherwise, an entry with this ID is from before a restore.
+            repeated.discard(task.id)
+        return RepeatedRecords(context.private, task.id, repeated)

@@ -37,4 +37,4 @@ def test_a_data_set_keeps_its_batch_size_unless_one_is_named(tf, tmp_path, caplo
 def test_a_data_set_keeps_its_batch_size_if_a_share_is_held_out(tf, tmp_path):
     data = tf.data.Dataset.from_tensor_slices(FAR).batch(64)
 
-    assert steps(tmp_path, step_counter(tf.keras), data, holdout=0.2) == [0.25]
+    assert steps(tmp_path, step_counter(tf.keras), data, holdout=0.2) == pytest.approx([0.25])

@@ -1,4 +1,4 @@
-"""Plan a masked task's groups: how many updates a model needs, which absences it survives, and the next task's groups.
+"""Plan a masked task's groups: how many updates a model needs, who may be missing, and the next task's groups.
 
 Masks cancel only in the sum of a whole group, so a missing member costs its group's updates.
 """
@@ -26,13 +26,6 @@ def can_go_on_without(task: Task, absent: Collection[str]) -> bool:
     """Return whether the groups that have none of the `absent` trainers are enough for a model."""
     whole = [group for group in task.groups if set(group).isdisjoint(absent)]
     return sum(map(len, whole)) >= task.min_updates and len(whole) >= task.aggregation.groups
-
-
-def absences_survived(task: Task) -> int:
-    """Return how many members of a masked task can be missing at once, whichever they are, without stopping it."""
-    one_of_each = [group[0] for group in sorted(task.groups, key=len, reverse=True)]
-    lost_groups = sum(can_go_on_without(task, one_of_each[:count]) for count in range(1, len(one_of_each)))
-    return min(lost_groups, len(task.validators) - task.q)
 
 
 def intact_groups(task: Task, trainers: Collection[str]) -> Groups:

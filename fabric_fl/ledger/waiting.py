@@ -54,7 +54,8 @@ class Wait:
             (become selectable as a trainer), "update" (submit an update), "exchange" (send a message in a linked
             analysis), "reveal" (open the commitment to an update), "result" (recompute the aggregate), "commit" (commit
             a result that has a quorum), "decision" (close, abort or repeat a round that has no such result), "scores"
-            (reveal the scores of an ended task) or "settlement" (have its rounds paid).
+            (reveal the scores of an ended task) "settlement" (have its rounds paid) or "consent" (agree to a
+            revealed update).
         organisations: The MSP IDs of the awaited organisations.
     """
 
@@ -101,9 +102,43 @@ class WithoutUpdate(Standstill):
     def sentence(self) -> Sentence:
         """The status text "waits for X, whose job has reported …", shown after a task's name."""
         whose = "whose job has" if len(self.organisations) == 1 else "whose jobs have"
-        return (
-            "waits for " + all_of(self.organisations) + f", {whose} reported a lost masking key or a lack of examples"
-        )
+        causes = "a lost masking key, a restored ledger or a lack of examples"
+        return "waits for " + all_of(self.organisations) + f", {whose} reported {causes}"
+
+
+@dataclass(frozen=True)
+class Away(Standstill):
+    """A task that waits for `organisations`, which have declined it or, with `has_left`, have left the consortium."""
+
+    has_left: bool = False
+
+    @property
+    def sentence(self) -> Sentence:
+        """The status text "waits for X, which does not take part", shown after a task's name."""
+        verb = "does" if len(self.organisations) == 1 else "do"
+        why = "and an organisation that has left cannot return" if self.has_left else f"which {verb} not take part"
+        return "waits for " + all_of(self.organisations) + f", {why}"
+
+
+@dataclass(frozen=True)
+class WithoutConsent(Standstill):
+    """A task whose trainers send nothing, because it could reveal the updates of `organisations`."""
+
+    @property
+    def sentence(self) -> Sentence:
+        """The status text "waits for the consent of X, …", shown after a task's name."""
+        whose = "whose update" if len(self.organisations) == 1 else "whose updates"
+        return "waits for the consent of " + all_of(self.organisations) + f", {whose} it could reveal"
+
+
+@dataclass(frozen=True)
+class Restored(Standstill):
+    """A masked task that was running in a backup to which the ledger has gone back."""
+
+    @property
+    def sentence(self) -> Sentence:
+        """The status text "has stopped: …", shown after a task's name."""
+        return Sentence("has stopped: the ledger was restored, and a repeated round could reveal changed records")
 
 
 @dataclass(frozen=True)
@@ -247,12 +282,6 @@ def stopped(ledger: FLLedger, status: TaskStatus) -> Stopped | None:
     if len(remaining) < len(task.trainers) and len(usable) < task.min_updates and not can_finish_round:
         return Stopped("selection", tuple(each for each in task.trainers if each in left))
     return None
-
-
-def waits_or_stop(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
-    """Return a `Stopped` as a one-item tuple if the task can never continue, and otherwise the result of `waits`."""
-    stop = stopped(ledger, status)
-    return waits(status) if stop is None else (stop,)
 
 
 def who_left(ledger: FLLedger) -> frozenset[str]:

@@ -17,7 +17,7 @@ from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, nex
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.inheritance import inheritable_fields
 from fabric_fl.tasks.own_rules import require_no_own_rule
-from fabric_fl.tasks.taskfields import require_enough_for_rule
+from fabric_fl.tasks.taskfields import default_max_examples, require_enough_for_rule
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.records import Head, Lengths, Task
 from fl_chaincode.specification import narrow_bits
@@ -95,6 +95,8 @@ def next_task(
                 remedy="Name another trainer (--with ORG), or let updates be plain from now on (--plain).",
             )
         spec |= _masking_fields(task, trainers)
+    if task.max_examples == default_max_examples(task.to_json()):
+        spec["max_examples"] = default_max_examples(spec)
     if task.min_updates >= task.aggregation.groups:  # Its creator has not asked for fewer updates than the rule needs.
         require_enough_for_rule(spec, f" in a task file with `model: {{from: {task.id}}}`")
     usual = None if redrawn else inherited_lengths(task, lengths, spec)

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from fabric_fl.ledger.group_plans import has_former_default
+from fabric_fl.tasks.taskfields import default_max_examples
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
 from fl_chaincode.specification import SETTINGS, narrow_bits
@@ -44,6 +45,8 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     names = [name for name in record if name not in (*_OF_THE_SAME_WORK, *_DEPENDENT)]
     if "privacy" in given and earlier.privacy is None:  # An inherited norm limit would leave no room for noise.
         names.remove("aggregation")
+    if earlier.max_examples == default_max_examples(record):  # The default depends on the masks and on `k`.
+        names.remove("max_examples")
     # A horizon that covered all rounds gets its default again if the number of rounds is given anew.
     if "rounds" not in given or earlier.horizon_rounds != earlier.rounds:
         names.append("horizon_rounds")

@@ -34,6 +34,7 @@ from fabric_fl.tasks.taskfields import (
     FIELDS,
     MAX_WEIGHT_RATIO,
     NO_DEADLINE,
+    default_max_examples,
     default_rule,
     require_enough_for_rule,
     with_defaults,
@@ -68,7 +69,7 @@ _OPTIONS = dict.fromkeys(fields_of(AggregationSpec, int), "1") | dict.fromkeys(
 """The form's default values for the options of robust aggregation rules."""
 _GUARD_CHOICES = {"on": True, "off": False}
 _NEEDED = tuple(field.name for field in fields(Task) if is_required(field))
-_AUTOMATIC = ("q", "k", "min_updates", "horizon_rounds", "patience_s")
+_AUTOMATIC = ("q", "k", "min_updates", "horizon_rounds", "patience_s", "max_examples")
 """The fields that are empty at first, and then get their defaults."""
 _LARGEST_BLOB = 64 << 20  # The largest model, in bytes, that the form generates while the user types.
 
@@ -223,6 +224,7 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         **_OPTIONS,
         **{name: str(item) for name, item in record["aggregation"].items()},
         **dict.fromkeys(("rule", *_AUTOMATIC) if task is None else (), ""),
+        **({"max_examples": ""} if task and task["max_examples"] == default_max_examples(task) else {}),
         "id": "",
         "patience_s": "" if record["patience_s"] == NO_DEADLINE else str(record["patience_s"]),
         "guard": "" if task is None else _guard_choice(task),

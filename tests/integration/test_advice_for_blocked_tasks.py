@@ -78,7 +78,7 @@ def test_the_advice_after_a_withdrawal_can_be_followed_word_for_word(tmp_path, c
             for step in members.steps_of(me):
                 assert gone.msp_id not in step["who"]
                 if me.msp_id in step["who"] and step["command"].startswith("fabric-fl task"):
-                    assert ("reveal" in step["why"]) == (is_analysis or "revealed-update" in step["why"])
+                    assert "--accept" not in step["command"] + step["why"]
                     then += re.findall("`(fabric-fl task next .*?)`", step["why"])
                     typed.append(step["command"])
                     members.type(me, step["command"])
@@ -87,11 +87,10 @@ def test_the_advice_after_a_withdrawal_can_be_followed_word_for_word(tmp_path, c
 
         assert ledger.head("t").status == "cancelled"
         assert typed
-        assert len(then) == (gone is not creator and not is_analysis)
-        if then:
-            members.type(creator, then[0])
-            jobs = [members.start(me, "t-2", accept="revealed-update" in then[0]) for me in staying]
-            assert {job.result(200).number for job in jobs} == {4 - ledger.head("t").j}
+        assert bool(then) == (gone is creator and not is_analysis)
+        if not is_analysis and gone is not creator:
+            assert "--restart" in typed[0]
+            assert {job.result(200).number for job in [members.start(me, "t-2") for me in staying]} == {4}
         elif is_analysis:
             assert members.type(creator, "fabric-fl results t").startswith("t was cancelled")
         assert sum(ledger.balance(me.msp_id) for me in members.all) == BUDGET

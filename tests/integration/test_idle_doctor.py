@@ -11,9 +11,9 @@ import fabric_fl as fl
 from fabric_fl.cli.todo import todo
 from fabric_fl.jobs import signs_of_life
 from fabric_fl.learning import describe_mlp
-from fabric_fl.ledger import idle_tasks
 from fabric_fl.network.doctor.finding import Weakness
 from fabric_fl.network.doctor.idle import idle_tasks_in
+from fabric_fl.reporting import idle_tasks
 
 DATA = np.random.default_rng(0).normal(size=(60, 4)), np.arange(60) % 2
 

@@ -143,7 +143,7 @@ def test_only_the_absent_members_are_recorded_as_missing(story):
 def test_the_member_and_the_creator_learn_of_the_lost_key_and_of_the_way_on(story):
     creators, own = story.todos
 
-    assert "continue t with new keys" in creators
+    assert "continue t in a new task" in creators
     assert story.keyless in creators
     assert "restore the masking key of t" in own
     assert all("fabric-fl task next t t-2 --profile" in todo for todo in story.todos)

@@ -17,6 +17,7 @@ from standing import pids, run
 from fabric_fl import network
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
+from fabric_fl.jobs.journal import Journal, MaskingEntry, is_restored
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
 from fabric_fl.network.site.programs import ServiceSettings
@@ -125,12 +126,15 @@ def test_the_service_stays_off_when_the_ledger_goes_back_and_a_changed_consortiu
     ServiceSettings(monitor="off").save(Home.at(".network"))
     Path("network").mkdir()
     Path("network/consortium.yaml").write_text("# then\n")
+    Journal(PRIVATE, "masked").record_masking(MaskingEntry("00" * 32, 1))
     call("backup", "backup")
     Path("network/consortium.yaml").write_text("# now\n")
 
     said = call("restore", "backup").stdout
 
     assert "network service --install` starts the service again." in said
+    assert "Jobs send nothing more in the masked tasks that were running." in said
+    assert is_restored(PRIVATE, "masked")
     assert not Path(".network/service.json").exists()
     assert list(pids(Home.at(".network"))) == ["devnet"]
     assert files("network") == {

@@ -21,13 +21,12 @@ from fabric_fl.ledger.exposure.consent import (
     sentences,
 )
 from fabric_fl.ledger.exposure.differencing import ExposedUpdate, ExposureError
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_analysis
+from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, has_masked_relative, is_analysis
 from fabric_fl.ledger.exposure.populations import population_in
 from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.ledger.sent_updates import has_update
 from fabric_fl.notices import Notice, warn
 from fabric_fl.notices.codes import WAITING
-from fabric_fl.tasks.masking_check import has_masked_relative
 from fl_chaincode.records import Join
 
 logger = logging.getLogger(__name__)

@@ -34,9 +34,9 @@ def idle_tasks_in(folders: Iterable[Path]) -> list[Finding]:
 
 def _idle_tasks(ledger: FLLedger, settings: ParticipantFile, seen: set[str]) -> Iterator[Finding]:
     from fabric_fl.jobs.watchers.wait_notices import with_names
-    from fabric_fl.ledger.idle_tasks import IDLE_S, idle_task
     from fabric_fl.ledger.taskgroup import follows_result, name_of
     from fabric_fl.ledger.waiting import NewPatients, Stopped
+    from fabric_fl.reporting.idle_tasks import IDLE_S, idle_task
     from fabric_fl.reporting.nextstep import idle_seconds
     from fl_chaincode.records import RUNNING, Head
 

@@ -6,7 +6,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fabric_fl.ledger.mirror import MirrorProgress, Snapshot, mirrored_ledger
-from fabric_fl.ledger.waiting import Wait, declined, waits_or_stop
+from fabric_fl.ledger.waiting import Wait, declined
+from fabric_fl.reporting.ways_on import current_waits
 from fabric_fl.web.queries.tasks import running
 from fabric_fl.web.queries.todo import Duty, duties
 from fl_chaincode.caller import Caller
@@ -77,7 +78,7 @@ def overview(
                 status.round.status,
                 status.head.j,
                 status.task.rounds,
-                waits_or_stop(ledger, status),
+                current_waits(ledger, status),
                 declined(ledger, status),
             )
         )

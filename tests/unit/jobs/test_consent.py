@@ -119,3 +119,15 @@ def test_members_that_have_shown_their_updates_in_a_plain_task_are_not_asked_in_
     assert list(jobs.run("masked")) == ["West"]
     assert jobs.run("masked", West=ACCEPTS) == {}
     assert consents(jobs) == [("masked", WEST, "task")]
+
+
+def test_counts_above_a_million_are_cut_only_if_the_creator_asks_for_that(jobs):
+    counts = dict(zip(NAMES, (900_000_000, 3_000_000, 1_500_000, 400_000_000), strict=True))
+    jobs.create("whole", trainers=THREE)
+    jobs.create("more", {"from": "whole"}, trainers=NAMES)
+    assert jobs.run("more", **{name: {"examples": count} for name, count in counts.items()}) == {}
+
+    expected = averaged(np.zeros(3), jobs.tables, list(counts.values()))
+    np.testing.assert_allclose(jobs.weights("more"), expected, atol=1e-4)
+    earlier = jobs.create("stored", max_examples=1_000_000)
+    assert jobs.create("stored") == earlier

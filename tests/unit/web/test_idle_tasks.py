@@ -7,9 +7,9 @@ from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
 from waiting import wait_for
 
-from fabric_fl.ledger import idle_tasks
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.ledger.waiting import Wait, waits
+from fabric_fl.reporting import idle_tasks
 from fabric_fl.reporting.nextstep import next_steps
 from hlf.devnet.identity import Organization
 
@@ -52,7 +52,8 @@ def test_the_to_do_list_explains_a_standstill_after_a_minute(tmp_path, play, wai
         ledger = mirrored_ledger(snapshot, caller(ORG1))
 
         assert waits(ledger.status(TASK)) == (wait,)
-        assert next_steps(ledger, ORG1, runs=lambda _: True, quiet_s=lambda _: 59) == ()
+        early = next_steps(ledger, ORG1, runs=lambda _: True, quiet_s=lambda _: 59)
+        assert [step for step in early if "task next" not in step.command] == []
         (step,) = next_steps(ledger, ORG1, runs=lambda _: True, quiet_s=lambda _: 130)
 
     assert (step.who, step.must, step.command) == (wait.organisations, must, "fabric-fl doctor")

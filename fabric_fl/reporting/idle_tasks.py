@@ -1,6 +1,6 @@
-"""Explain a task that stands still: whom or what it waits for, and what would help.
+"""Explain a `task_wait` that has lasted, unless an awaited organisation is at work.
 
-Jobs, `todo`, `doctor` and the task's page all ask `idle_task`. They differ in whether they can see who is at work.
+Jobs, `todo`, `doctor` and the task's page differ in whether they can see who is at work.
 """
 
 from __future__ import annotations
@@ -12,8 +12,9 @@ from fabric_fl._util.text import duration
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of, joined
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.waiting import Standstill, Wait, commit_wait, waits_or_stop
+from fabric_fl.ledger.waiting import Standstill, Wait, commit_wait
 from fabric_fl.ledger.withheld_updates import why_withheld
+from fabric_fl.reporting.ways_on import task_wait
 
 IDLE_S = 60.0
 """Seconds without progress after which a task is explained."""
@@ -59,11 +60,12 @@ def idle_task(
     """
     if idle_s is None or idle_s < IDLE_S:
         return None
-    wait = wait or next(iter(waits_or_stop(ledger, status)), None)
-    if wait is None:
+    if (held := task_wait(ledger, status)) is None:
         return None
+    wait = wait or held.wait
     if isinstance(wait, Standstill):
-        return IdleTask(wait, _problem(wait, idle_s), _standstill_remedy(status, wait), is_certain=True)
+        remedy = held.advice or "An organisation whose table has new records starts its job again."
+        return IdleTask(wait, _problem(wait, idle_s), remedy, is_certain=True)
     if is_working := is_at_work(wait.organisations):
         return None
     if is_working is not None and wait.what == "result":  # A quorum does not wait for validators that are not at work.
@@ -73,26 +75,12 @@ def idle_task(
     check = "Check the job at " + all_of(wait.organisations) + ": `fabric-fl doctor` there shows what hinders it. "
     if wait.what in ("update", "reveal") and (reasons := why_withheld(ledger, status, wait.organisations)):
         check = reasons + " " + check
-    return IdleTask(wait, _problem(wait, idle_s), doubt + check + _needs(status, wait), is_certain)
+    remedy = joined(" ", filter(None, (doubt + check + _needs(status, wait), held.advice)))
+    return IdleTask(wait, _problem(wait, idle_s), remedy, is_certain)
 
 
 def _problem(wait: Wait, idle_s: float) -> str:
     return joined(" ", (f"has not advanced for {duration(idle_s)}. It", str(wait)))
-
-
-def selection_remedy(status: TaskStatus) -> str:
-    """Return the advice for a round for which too few trainers can be selected, without a full stop."""
-    if status.task.privacy is None:
-        return "If a trainer is suspended, reinstate it or cancel the task"
-    return "If a trainer is suspended, reinstate it. If its privacy budget cannot pay for the round, cancel the task"
-
-
-def _standstill_remedy(status: TaskStatus, wait: Standstill) -> str:
-    if type(wait) is Standstill:
-        return f"{selection_remedy(status)}."
-    if wait.what == "patients":
-        return "An organisation whose table has new records starts its job again."
-    return "Its creator can continue it in a new task, or cancel it: `fabric-fl todo` shows how."
 
 
 def _needs(status: TaskStatus, wait: Wait) -> str:

@@ -102,6 +102,22 @@ class Consent(Record):
 
 
 @dataclass(frozen=True)
+class ColumnOrder(Record):
+    """``columns/<task>/<msp>``: ``{"task","participant","names","order"}``: checksums of an organisation's columns.
+
+    `names` is the checksum of their sorted names, and `order` that of the names as they come.
+    """
+
+    PREFIX = "columns"
+    KEY = ("task", "participant")
+
+    task: str
+    participant: str
+    names: int
+    order: int
+
+
+@dataclass(frozen=True)
 class Masking(Record):
     """``masking/<task>/<msp>``: a trainer has joined a task with secure aggregation, with its public key and weight.
 

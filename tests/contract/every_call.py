@@ -61,6 +61,7 @@ def a_masked_task(market: Market) -> None:
         market.call(who, "masks:Join", "t3", {"public": H("key", who)[:62] + "00", "num_examples": 1})
     market.call(ORG1, "masks:Rehearse", "t3", 1, {"masked": "00" * 256})
     market.call(ORG1, "tasks:Consent", "t3", "leaving")
+    market.call(ORG1, "tasks:Columns", "t3", 12, 34)
     market.call(ORG1, "updates:Publish", "t3", 1, {"digest": H("blob"), "size": 1})
 
 

@@ -203,6 +203,7 @@ ROUNDS = (
     ),
 )
 ENDS = (
+    Mutant("anybody publishes columns", "training.column_orders", "if caller.msp_id not in (", "if not ("),
     Mutant("patience lasts one model longer", "training.early_stopping", ">= rule.patience:", "> rule.patience:"),
     Mutant(
         "the target itself does not stop",

@@ -170,6 +170,14 @@ class Rounds:
             task["consents"].add((who, scope))
             self.wrote = True
 
+    def tasks_columns(self: Model, who: str, name: str, names: int, order: int) -> None:
+        require(self.active(who) and name in self.tasks)
+        task = self.tasks[name]
+        require(who in (*task["spec"]["trainers"], *task["spec"]["validators"]))
+        if task.setdefault("columns", {}).get(who) != (names, order):
+            task["columns"][who] = names, order
+            self.wrote = True
+
     def arrive(self: Model, task: dict[str, Any], who: str) -> None:
         task["joined"].add(who)
         self.wrote = True

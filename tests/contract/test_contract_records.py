@@ -64,6 +64,7 @@ def state() -> dict[str, bytes]:
     scenario.create(id="masked", min_updates=3, scoring={"rule": "none"}, masking={"groups": 1})
     scenario.call(ORG1, "masks:Join", "masked", {"public": "02" * 32, "num_examples": 1})
     scenario.call(ORG1, "tasks:Consent", "masked", "task")
+    scenario.call(ORG1, "tasks:Columns", "masked", 12, 34)
     scenario.call(ORG1, "masks:Rehearse", "masked", 1, {"masked": "00" * 256})
     study = {"min_updates": 3, "scoring": {"rule": "none"}, "masking": {"groups": 1}, "max_examples": 1}
     for number, changes in enumerate(({}, {"series": "study-1"}), start=1):

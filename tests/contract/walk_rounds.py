@@ -480,6 +480,7 @@ class RoundCalls:
             join.append((self.pick(task["spec"]["trainers"]), "tasks:Decline", name))
             if number % 2 == 0:  # A first round needs its joins.
                 join[0] = (who, "tasks:Consent", name, ("task", "leaving")[number % 4 // 2])
+                join[2] = (who, "tasks:Columns", name, 1, 1 + number % 4 // 2)
             return self.pick([*join, (self.pick([task["sponsor"], who]), "tasks:Start", name)])
         if kind == 9:
             claim = {"term": round_["term"], "validators": sorted({voter, who}), "q": self.pick([2, 1])}

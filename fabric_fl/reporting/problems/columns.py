@@ -1,17 +1,18 @@
 """The problem that members' DataFrames have the same columns in different orders.
 
-A simulation compares the DataFrames themselves. Separate jobs compare the checksums that validators publish.
+A simulation compares the DataFrames themselves. Separate jobs compare the checksums that they publish, which were
+among the validators' metrics up to 0.10.0.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 
 from fabric_fl.aggregation.millionths import COLUMN_ORDER, COLUMN_SET
-from fabric_fl.ledger.display_names import all_of
+from fabric_fl.ledger.column_orders import other_orders
 from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.problem import TaskProblem
+from fl_chaincode.records import ColumnOrder
 
 _ADVICE = (
     "A model takes columns by position, so this mixes them up, unless the training code selects them by name. Select "
@@ -21,20 +22,12 @@ _ADVICE = (
 
 def column_order(evidence: Evidence) -> Iterator[TaskProblem]:
     """Yield a problem for the members whose order of columns is not that of most members with the same columns."""
-    newest = {opening.organisation: opening for opening in sorted(evidence.openings, key=lambda each: each.round)}
-    by_set: dict[int, dict[int, list[str]]] = defaultdict(lambda: defaultdict(list))
-    for member, opening in sorted(newest.items()):
-        if {COLUMN_SET, COLUMN_ORDER} <= opening.metrics.keys():
-            by_set[opening.metrics[COLUMN_SET]][opening.metrics[COLUMN_ORDER]].append(member)
-    for orders in by_set.values():
-        most, *others = sorted(orders.values(), key=len, reverse=True)
-        if not others:
-            continue
-        members = sorted(member for group in others for member in group)
-        if len(most) == len(others[0]):  # No order is the usual one.
-            members = sorted((*most, *members))
-            finding = "The DataFrames of " + all_of(members) + " have the same columns in different orders."
-        else:
-            has = " has" if len(members) == 1 else " have"
-            finding = all_of(members) + f"{has} the same columns as " + all_of(most) + ", but in another order."
-        yield TaskProblem("column-order", tuple(members), finding, _ADVICE)
+    earlier = {
+        each.organisation: ColumnOrder(
+            each.task, each.organisation, each.metrics[COLUMN_SET], each.metrics[COLUMN_ORDER]
+        )
+        for each in sorted(evidence.openings, key=lambda opening: opening.round)
+        if {COLUMN_SET, COLUMN_ORDER} <= each.metrics.keys()
+    }
+    for other in other_orders(evidence.column_orders or earlier.values()):
+        yield TaskProblem("column-order", other.members, other.finding, _ADVICE)

@@ -11,10 +11,11 @@ from functools import cached_property
 from fabric_fl.aggregation.millionths import COMPARED_MODEL, metric_values
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.column_orders import published_orders
 from fabric_fl.reporting.history import Figures, round_metrics, stored_models
 from fabric_fl.reporting.score_findings import AssessedRound
 from fabric_fl.reporting.series_names import next_name
-from fl_chaincode.records import RUNNING, Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
+from fl_chaincode.records import RUNNING, ColumnOrder, Head, Masking, Merit, Model, Opening, Reveal, Settlement, Task
 
 _FEWEST_ROUNDS, _MOST_ROUNDS, _MOST_SCORES = 4, 20, 2000
 """Limits of the recent rounds. A round has a score for each pair of a validator and an update."""
@@ -36,6 +37,7 @@ class Evidence:
         openings: The scores and metrics that validators revealed in these rounds.
         compared: Those of the round in which validators compared their own updates with the others'.
         accounts: The cumulative scores of all rounds; empty while all rounds are in `recent`.
+        column_orders: The checksums of the members' column names, if their data are DataFrames.
         assessed: The recent rounds that `score_findings` has assessed, so that a job assesses each only once.
         overlong_here: In a task without a guard, the overlong updates that a job has measured itself: their lengths in
             per cent of the usual one, by round and sender.
@@ -51,6 +53,7 @@ class Evidence:
         self.openings: Sequence[Opening] = ()
         self.compared: Sequence[Opening] = ()
         self.accounts: Sequence[Merit] = ()
+        self.column_orders: Sequence[ColumnOrder] = ()
         self.assessed: dict[int, AssessedRound] = {}
         self.overlong_here: dict[int, Mapping[str, int]] = {}
         self._ledger = ledger
@@ -113,8 +116,11 @@ class Evidence:
         """Add new models and settlements, with the records that belong to them. An error changes nothing."""
         if self._is_training:
             claimed = self._claimed_examples(models[-1]) if models else {}
+            is_due = models and (self.column_orders or not self.models)
+            orders = published_orders(self._ledger, task=self.task.id) if is_due else self.column_orders
             if settled:
                 self._add_settlements(settled, openings)
+            self.column_orders = orders
             if models:
                 refused = () if self.task.masking else models[-1].refused
                 self.examples = {member: count for member, count in claimed.items() if member not in refused}

@@ -30,6 +30,14 @@ def test_nine_added_records_wait_and_ten_take_part(jobs):
     np.testing.assert_allclose(jobs.train("friday", enough), averaged(ZEROS["w"], enough, [1, 1, 1]), atol=1e-5)
 
 
+def test_an_added_record_is_found_although_the_member_names_its_count(jobs):
+    for task, added in (("monday", 0), ("tuesday", 1)):
+        jobs.create(task)
+        assert jobs.run(task, with_more(jobs, added), East={"examples": 500}) == {}
+
+    np.testing.assert_array_equal(jobs.weights("tuesday"), jobs.weights("monday"))
+
+
 def test_a_continuation_trains_on_all_records(jobs):
     first, grown = jobs.train("first"), with_more(jobs, 3)
 

@@ -327,7 +327,12 @@ def test_a_job_with_noise_keeps_a_saved_share_only_if_it_has_sent_something(tmp_
 
 
 @pytest.mark.parametrize(
-    ("code", "name"), [("FL-PRIVACY-KEYS", "readable-keys"), ("FL-DATA-FORGOTTEN", "forgotten-tasks")]
+    ("code", "name"),
+    [
+        ("FL-PRIVACY-KEYS", "readable-keys"),
+        ("FL-DATA-FORGOTTEN", "forgotten-tasks"),
+        ("FL-MASK-SHOWN", "revealed-update"),
+    ],
 )
 def test_one_question_accepts_the_leak_that_has_stopped_a_job_and_no_other(tmp_path, code, name):
     with asked_with_noise(tmp_path) as visitor:

@@ -116,9 +116,10 @@ def task_wait(ledger: FLLedger, status: TaskStatus, *, is_restored: bool = False
 
 
 def current_waits(ledger: FLLedger, status: TaskStatus) -> tuple[Wait, ...]:
-    """Return the wait of `task_wait` as a tuple, for a page's loop; () if there is none."""
-    held = task_wait(ledger, status)
-    return () if held is None else (held.wait,)
+    """Return the wait of `task_wait` as a tuple, for a page that names declining members itself; () without a wait."""
+    if (held := task_wait(ledger, status)) is None:
+        return ()
+    return waits(status) if isinstance(held.wait, Away) and not held.wait.has_left else (held.wait,)
 
 
 def _why_unselected(task: Task) -> str:

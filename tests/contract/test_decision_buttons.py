@@ -290,6 +290,13 @@ def test_task_page_has_buttons_to_cancel_elect_validators_and_continue(tmp_path)
         pages.store.put(blob.path, blob.digest)
         person = Visitor(pages)
         forms = dict(person.decisions(f"/tasks/{TASK}"))
+        elected = urllib.parse.urlencode([*forms["/decide/elect"].items(), ("validators", ORG1), ("validators", ORG2)])
+        assert pages.post("/decide/elect", elected, **person.cookie).status == 303
+        assert scenario.read("validators:Read", TASK)["votes"][0]["validators"] == [ORG1, ORG2, ORG4]
+        told = person.press("/decide/cancel", forms["/decide/cancel"])
+        assert "Org1MSP asked to end t1: it ends with round 1." in told
+        assert "/decide/cancel" not in dict(person.decisions(f"/tasks/{TASK}"))
+
         body = urllib.parse.urlencode(
             [*(forms["/decide/go_on"] | {"trainers": ORG1}).items(), ("trainers", ORG3), ("trainers", ORG4)]
         )
@@ -297,13 +304,7 @@ def test_task_page_has_buttons_to_cancel_elect_validators_and_continue(tmp_path)
         assert made.headers["Location"].startswith(f"/tasks/{TASK}-2?done=")
         assert "continues from model 0 of t1" in person.read(made.headers["Location"]).said
         assert scenario.read("tasks:Read", f"{TASK}-2")["trainers"] == [ORG1, ORG3, ORG4]
-
-        elected = urllib.parse.urlencode([*forms["/decide/elect"].items(), ("validators", ORG1), ("validators", ORG2)])
-        assert pages.post("/decide/elect", elected, **person.cookie).status == 303
-        assert scenario.read("validators:Read", TASK)["votes"][0]["validators"] == [ORG1, ORG2, ORG4]
-        told = person.press("/decide/cancel", forms["/decide/cancel"])
-        assert "Org1MSP asked to end t1: it ends with round 1." in told
-        assert "/decide/cancel" not in dict(person.decisions(f"/tasks/{TASK}"))
+        assert scenario.head()["status"] == "cancelled"
 
 
 def test_a_vote_that_cannot_be_undone_says_so_and_asks_again(market, tmp_path):

@@ -99,7 +99,7 @@ PAYMENTS = [
         writes=2,
     ),
     Payment((), CREATED[0], f"/tasks?id=t&inputs=2&budget=30&{ALL}", (70, 100, 100)),
-    Payment(CREATED, "1 task next t u", "go_on?task=t&name=u", (40, 100, 100)),
+    Payment(CREATED, "1 task next t u", "go_on?task=t&name=u", (70, 100, 100), writes=3),
     Payment(CREATED, "1 task replace 20.yaml", "", (80, 100, 100), writes=3),
     Payment(CREATED, "1 task cancel t", "cancel?task=t", (100, 100, 100), writes=2),
     Payment(CREATED, "1 task withdraw t --reason x", "withdraw_question?task=t&reason=x", (100, 100, 100), writes=3),

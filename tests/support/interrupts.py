@@ -16,7 +16,7 @@ from hlf.osutil.polling import poll_until
 
 X = np.random.default_rng(0).normal(size=(2000, 8)).astype(np.float32)
 DATA = X, X[:, :1]
-LONG = {"optimizer": "sgd", "learning_rate": 1e-6, "epochs": 1000, "batch_size": 16}
+LONG = {"learning_rate": 1e-6, "epochs": 1000, "batch_size": 16}
 
 
 def is_running(function):

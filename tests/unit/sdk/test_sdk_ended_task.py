@@ -9,6 +9,11 @@ import fabric_fl as fl
 
 X = np.random.default_rng(0).normal(size=(30, 2))
 Y = X @ [1.0, -2.0]
+SCHEMA = """columns:
+- {name: age, kind: number, low: 18, high: 100, usual: [30, 70]}
+- {name: ill, kind: yes-no}
+target: ill
+"""
 ORDER = np.random.default_rng(1).permutation(30)
 
 
@@ -55,6 +60,20 @@ def test_a_frame_with_texts_is_compared_too(train):
     train(frame.iloc[ORDER])
     with pytest.raises(fl.FabricFLError, match="FL-DATA-ENDED"):
         train(frame.assign(text="other"))
+
+
+def test_a_table_is_compared_by_its_records(tmp_path):
+    (schema := tmp_path / "schema.yaml").write_text(SCHEMA)
+    frame = pd.DataFrame({"age": np.arange(20, 80), "ill": ["yes", "no", "no"] * 20})
+    with network_in_memory(tmp_path, said := [], names=["North"]) as network:
+        me = network["North"]
+        me.create_task("table", data=str(schema), rounds=1, masking=False)
+        first = me.train("table", frame, holdout=0.2)
+
+        assert me.train("table", frame[::-1], holdout=0.2).digest == first.digest
+        assert not has_warned(said)
+        with pytest.raises(fl.FabricFLError, match="FL-DATA-ENDED"):
+            me.train("table", frame.assign(age=frame["age"] + 1), holdout=0.2)
 
 
 def test_a_data_set_may_augment_its_records_and_so_gets_only_the_warning(train, said):

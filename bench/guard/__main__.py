@@ -10,6 +10,8 @@ from bench.guard import liar, tables
 from bench.report_page import run_parts
 
 SEED, PRETRAINED_SEED = 5000, 7
+MASKED_SEED = 6000
+"""The seed of the tables with masked rows. It had no part in choosing any rule."""
 
 
 def _pretrained(_processes: Executor, _heart: Path | None) -> Iterable[str]:
@@ -23,8 +25,8 @@ if __name__ == "__main__":
         __doc__,
         Path(__file__).with_name("README.md"),
         {
-            "mistakes": lambda processes, heart: tables.faulty_table(processes, SEED, heart),
-            "honest": lambda processes, heart: tables.honest_table(processes, SEED, heart),
+            "mistakes": lambda processes, heart: tables.faulty_table(processes, MASKED_SEED, heart),
+            "honest": lambda processes, heart: tables.honest_table(processes, MASKED_SEED, heart),
             "returns": lambda processes, heart: tables.return_table(processes, SEED, heart),
             "liar": lambda processes, heart: liar.section(processes, SEED, heart),
             "pretrained": _pretrained,

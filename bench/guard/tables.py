@@ -23,6 +23,7 @@ from bench.results import markdown_table
 
 ROUNDS, HIDDEN, COUNTS, STEPS = 10, 24, (3, 4, 5, 10), 20
 _PRETRAINING = Habits(epochs=20)
+_MASKS = {False: "plain", True: "masked"}
 _WRONG, _AWAY = range(1, 8), range(8, 11)  # rounds
 
 
@@ -105,6 +106,7 @@ class Case(NamedTuple):
     count: int
     seed: int
     heart: Path | None
+    is_masked: bool = False
 
 
 class Honest(NamedTuple):
@@ -128,6 +130,7 @@ class Simulation:
 
     def __init__(self, case: Case) -> None:
         setting = self._setting = case.setting
+        self._is_masked = case.is_masked
         self._seed = [case.seed, case.count, zlib.crc32(f"{case.data}{setting}".encode())]
         random = np.random.default_rng(self._seed)
         if setting.division.endswith("hospitals"):
@@ -144,7 +147,8 @@ class Simulation:
     def run(self, mistakes: Mapping[int, str], *, has_guard: bool, rounds: int = ROUNDS) -> Rounds:
         """Run the task, in which the member `odd` makes these mistakes, or is `absent`, by the round's number."""
         setting = self._setting
-        with task(self.first, has_guard=has_guard, server={"step": setting.server}, steps=setting.steps) as made:
+        options = {"server": {"step": setting.server}, "steps": setting.steps}
+        with task(self.first, has_guard=has_guard, is_masked=self._is_masked, **options) as made:
             for number in range(1, rounds + 1):
                 made.add(self.train_all(made.weights, number, mistakes.get(number, "")))
             return made
@@ -188,7 +192,7 @@ def honest(case: Case) -> Honest:
     guarded = simulation.run({}, has_guard=True)
     plain = simulation.run({}, has_guard=False) if guarded.has_left_out else guarded
     lost = max(0.0, simulation.points(plain) - simulation.points(guarded))
-    return Honest(any(found.overlong for found in guarded.found), guarded.has_left_out, lost)
+    return Honest(bool(guarded.named), guarded.has_left_out, lost)
 
 
 def faulty(case: Case, mistake: str) -> Faulty:
@@ -198,7 +202,7 @@ def faulty(case: Case, mistake: str) -> Faulty:
     guarded = simulation.run(mistakes := dict.fromkeys(during, mistake), has_guard=True)
     plain = simulation.run(mistakes, has_guard=False) if guarded.has_left_out else guarded
     lost = (max(0.0, oracle - simulation.points(made)) for made in (guarded, plain))
-    return Faulty(any(simulation.odd in found.overlong for found in guarded.found), *lost)
+    return Faulty(simulation.odd in guarded.named, *lost)
 
 
 def corrected(case: Case) -> tuple[bool, bool] | None:
@@ -225,22 +229,27 @@ def cases(setting: Setting, seeds: Sequence[int], heart: Path | None) -> list[Ca
 
 def honest_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
     """Yield the lines of a table of what the guard does to honest tasks."""
-    running = {name: processes.map(honest, cases(each, [seed, seed + 1], heart)) for name, each in HONEST.items()}
+    running = {
+        (name, is_masked): processes.map(honest, _with_masks(cases(each, [seed, seed + 1], heart), is_masked))
+        for (name, each), is_masked in product(HONEST.items(), _MASKS)
+    }
     columns: Mapping[str, Callable[[Sequence[Honest]], object]] = {
         "tasks": len,
-        "leave a member out": lambda tasks: sum(each.has_left_out for each in tasks),
+        "leave out or shorten": lambda tasks: sum(each.has_left_out for each in tasks),
         "lose over a point": lambda tasks: sum(each.lost > 1 for each in tasks),
         "most points lost": lambda tasks: f"{max(each.lost for each in tasks):.1f}",
         "have a notice": lambda tasks: sum(each.is_reported for each in tasks),
     }
-    yield from table("all members are honest", {name: list(tasks) for name, tasks in running.items()}, columns)
+    yield _paired_table("all members are honest", {row: list(tasks) for row, tasks in running.items()}, columns)
 
 
 def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
     """Yield the lines of a table of what one member's mistake costs."""
     running = defaultdict(list)
     for row, (name, (mistake, setting)) in enumerate(MISTAKES.items()):
-        running[name] += [processes.submit(faulty, case, mistake) for case in cases(setting, [seed + row], heart)]
+        for is_masked in _MASKS:
+            tasks = _with_masks(cases(setting, [seed + row], heart), is_masked)
+            running[name, is_masked] += [processes.submit(faulty, case, mistake) for case in tasks]
     rows = {name: [job.result() for job in jobs] for name, jobs in running.items()}
     columns: Mapping[str, Callable[[Sequence[Faulty]], object]] = {
         "tasks": len,
@@ -250,13 +259,7 @@ def faulty_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
         "with the guard ": lambda tasks: f"{fmean(each.lost for each in tasks):.1f}",
         "have a notice": lambda tasks: sum(each.is_overlong for each in tasks),
     }
-    yield from table("one member has", rows, columns)
-    overlong = [each for row in rows.values() for each in row if each.is_overlong]
-    within = sum(each.lost <= 1 for each in overlong)
-    yield from (
-        "",
-        f"Of the {len(overlong)} tasks in which the mistake made an update overlong, {within} end within a point.",
-    )
+    yield _paired_table("one member has", rows, columns)
 
 
 def return_table(processes: Executor, seed: int, heart: Path | None) -> Iterator[str]:
@@ -268,6 +271,22 @@ def return_table(processes: Executor, seed: int, heart: Path | None) -> Iterator
         f"after {len(_AWAY)} rounds away": lambda tasks: sum(later for _, later in tasks),
     }
     yield from table("data", {name: list(filter(None, tasks)) for name, tasks in running.items()}, columns)
+
+
+def _with_masks(tasks: Sequence[Case], is_masked: bool) -> list[Case]:
+    return [case._replace(is_masked=is_masked) for case in tasks]
+
+
+def _paired_table(
+    title: str, rows: Mapping[tuple[str, bool], list], columns: Mapping[str, Callable[..., object]]
+) -> str:
+    """Return a table with a plain and a masked row for each name, and two last ones for all."""
+    totals = {("**all**", side): [each for key in rows if key[1] == side for each in rows[key]] for side in _MASKS}
+    cells = (
+        ["" if is_masked else name, _MASKS[is_masked], *(str(cell(tasks)) for cell in columns.values())]
+        for (name, is_masked), tasks in {**rows, **totals}.items()
+    )
+    return markdown_table([title, "updates", *map(str.strip, columns)], cells)
 
 
 def table(title: str, rows: Mapping[str, list], columns: Mapping[str, Callable[..., object]]) -> Iterator[str]:

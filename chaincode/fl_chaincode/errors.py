@@ -73,6 +73,7 @@ HELP: Mapping[str, str] = MappingProxyType(
         "FL-PRIVACY-UNPAID": "Send your first update for this model: that charges your privacy budget automatically.",
         "FL-PRIVACY-BUDGET": "Choose fewer rounds or more noise, or have the organisation raise its privacy budget.",
         "FL-MASK-KEY": "Generate a new X25519 key pair, and join the task with its public key.",
+        "FL-MASK-GUARD": "Send magnitudes with each join and update if a masked task has a guard, and otherwise none.",
         "FL-MASK-WEIGHT": "Join with num_examples at most the task's max_examples; you may still train on more data.",
         "FL-TASK-JOINED": "To end your part after joining, stop `fabric-fl participant run TASK --data FILE`.",
         "FL-TASK-UNJOINED": "This task does not require joining: send an update when a round selects you.",

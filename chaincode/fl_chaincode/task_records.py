@@ -121,18 +121,19 @@ class ColumnOrder(Record):
 class Masking(Record):
     """``masking/<task>/<msp>``: a trainer has joined a task with secure aggregation, with its public key and weight.
 
-    ``{"task","participant","public","num_examples","table","approval"}``
+    ``{"task","participant","public","num_examples","table","approval","magnitudes"}``
 
     Attributes:
         public: its X25519 public key for this task, as 64 hex digits.
         num_examples: the weight of its update in every round's average.
         table: the version of its data, which rises when it has new patients (see repeated_analyses.py); absent for 1.
         approval: the HMAC of the text that the organisation approved (see the module docstring); it is optional.
+        magnitudes: in a task with a guard, the bit lengths of its first update's sums of squares.
     """
 
     PREFIX = "masking"
     KEY = ("task", "participant")
-    ABSENT = ("table", "approval")
+    ABSENT = ("table", "approval", "magnitudes")
 
     task: str
     participant: str
@@ -140,6 +141,7 @@ class Masking(Record):
     num_examples: int
     table: int | None = None
     approval: str | None = None
+    magnitudes: tuple[int, ...] | None = None
 
     @property
     def number(self) -> int:

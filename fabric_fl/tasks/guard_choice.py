@@ -16,6 +16,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.task_config import steps_in
 from fabric_fl.tasks.notices import APP_DIGEST
 from fabric_fl.tasks.running_statistics import listed_statistics
+from fabric_fl.tasks.value_range import may_add_up
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.records import Lengths, Task
 from fl_chaincode.specification import ALL_WIDE, GUARD_RULE, ONLY_WIDE, ROBUST
@@ -59,9 +60,10 @@ def choice_in(spec: Mapping[str, Any]) -> Choice:
 
 
 def inherited_choice(earlier: Task, spec: Mapping[str, Any]) -> Choice:
-    """Return whether a task that continues another has the guard; None, the default, after a masked task."""
-    if earlier.guard is None:
-        return None if earlier.masking else False
+    """Return whether a task that continues another has the guard; None, the default, if that could have none."""
+    if earlier.guard is None:  # Masked tasks of earlier releases had neither wide tensors nor a guard.
+        had_no_choice = earlier.masking and (earlier.privacy or earlier.quantisation.wide is None)
+        return None if had_no_choice and not spec.get("masking") else False
     is_kept = _is_possible(spec) and (earlier.privacy is not None or not spec.get("privacy"))
     return ONLY_WIDE if earlier.guard.only or not is_kept else True
 
@@ -84,7 +86,8 @@ def inherited_lengths(earlier: Task, lengths: Lengths | None, spec: Mapping[str,
 
 def _is_possible(spec: Mapping[str, Any]) -> bool:
     rule = ROBUST.get(str(spec["aggregation"].get("rule"))) if isinstance(spec["aggregation"], dict) else None
-    return not spec.get("masking") and rule is not None and rule.allows_guard
+    is_hidden = spec.get("masking") and (spec.get("privacy") or may_add_up(spec))
+    return not is_hidden and rule is not None and rule.allows_guard
 
 
 def is_guard_default(spec: Mapping[str, Any]) -> bool:

@@ -34,10 +34,14 @@ def with_range(spec: Mapping[str, Any], initial: bytes, *, is_named: bool) -> An
     return steps | {"wide": wide} if wide else steps
 
 
+def may_add_up(spec: Mapping[str, Any]) -> bool:
+    """Return whether the contract takes a task for an analysis if it has one masking group, which may be open yet."""
+    return bool(spec.get("masking")) and spec.get("max_examples") == 1
+
+
 def _can_be_wide(spec: Mapping[str, Any]) -> bool:
     """Return whether a task trains, with a rule that does not judge whole updates, which variances would dominate."""
     aggregation = spec["aggregation"]
     rule = ROBUST.get(str(aggregation.get("rule"))) if isinstance(aggregation, dict) else None
-    is_analysis = bool(spec.get("masking")) and spec.get("max_examples") == 1
-    is_trained = kind_of(spec["model"]["kind"]).is_trained and not is_analysis
+    is_trained = kind_of(spec["model"]["kind"]).is_trained and not may_add_up(spec)
     return is_trained and rule is not None and not rule.chooses and "norm" not in rule.options

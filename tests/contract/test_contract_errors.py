@@ -380,6 +380,13 @@ CALLS = {
         specification(id="t2", purpose="sepsis", privacy=NOISE | {"noise": "1"}),
     ),
     "FL-MASK-KEY": lambda: (masked(), ORG1, "masks:Join", TASK, {"public": "0" * 64, "num_examples": 1}),
+    "FL-MASK-GUARD": lambda: (
+        masked(),
+        ORG1,
+        "masks:Join",
+        TASK,
+        {"public": "02" * 32, "num_examples": 1, "magnitudes": [1, 1]},
+    ),
     "FL-MASK-WEIGHT": lambda: (masked(), ORG1, "masks:Join", TASK, {"public": "02" * 32, "num_examples": 1001}),
     "FL-TASK-JOINED": lambda: (joined(), ORG1, "tasks:Decline", TASK),
     "FL-TASK-UNJOINED": lambda: (fresh(), ORG1, "tasks:Join", TASK),

@@ -76,7 +76,7 @@ MISTAKES = {
     "`fit` takes a job, not data": lambda me: trained(me, "job", fit=fit_with_data),
     "`fit` changes nothing": lambda me: trained(me, "same", fit=lambda model, job: None),
     "Training diverges": lambda me: trained(me, "nan", fit=lambda model, job: {"w": np.full(3, np.nan)}),
-    "An update is too large": lambda me: trained(me, "large", fit=lambda model, job: {"w": np.full(3, 500.0)}),
+    "An update is too large": lambda me: trained(me, "large", fit=lambda model, job: {"w": np.full(3, 2e6)}),
     "Your model differs from the task's": lambda me: trained(me, "shape", model={"w": np.zeros(4)}),
     "`evaluate` returns no loss": lambda me: trained(me, "loss", holdout=0.2, evaluate=lambda *_: {"accuracy": 0.9}),
     "The examples cannot be counted": lambda me: trained(me, "count", data=iter(X)),

@@ -90,7 +90,7 @@ def me():
         assert run(me, "store", "free", "freed", "--yes").exit_code == 0
         (me.profile / "blobs" / me.ledger.updates("lost", 1)[0].reveal.digest).unlink()
         me.ledger.withdraw_task("withdrawn", "<b>Wrong</b> labels.")
-        create(me, "forged")
+        create(me, "forged", quantisation={"f": 24})  # Its update is written by hand, without wide values.
         commit_a_wrong_sum(me, "forged")
         train(me, "median", aggregation={"rule": "median"}, min_updates=1)
         me.declare("care", DATA)

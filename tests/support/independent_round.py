@@ -182,7 +182,7 @@ def guard(facts: Mapping[str, Any]) -> dict[str, Any]:
         floor = Fraction(task["first"][test], 2 if task["first"][test] <= 20 * usual[test] else 1)
         floor = floor if is_first else max(floor, Fraction(7, 2) * 2 ** facts["f"])
         needed = 0 if is_first else min(len(length) - 1, max(2, len(length) // 2))
-        slack = 5 if task["v"] > 2 and test == 0 and "statistics" in task and usual[0] > 64 * 2 ** facts["f"] else 1
+        slack = 32 if task["v"] > 2 and test == 0 and "statistics" in task and usual[0] > 64 * 2 ** facts["f"] else 1
         for who, own in length.items():
             shorter = [
                 other for other in length if Fraction(own, length[other]) > 3 * max(1, Fraction(n[who], n[other]))

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
-from statistics import median_low
+from statistics import median_high, median_low
 from typing import Any
 
 import numpy as np
@@ -42,12 +42,13 @@ class Federation:
     Attributes:
         w: The global model.
         has_clipped: Whether a bound has changed any update.
-        has_left_out: Whether the guard has left out any update.
+        has_left_out: Whether the guard has left out or shortened any update.
     """
 
     def __init__(self, task: Mapping[str, Any], initial: np.ndarray, data: Mapping[str, Data]) -> None:
         self.w, self.has_clipped = initial.astype(float), False
         self.has_left_out, self._lengths = False, None
+        self._latest: dict[str, Any] = {}
         self._task, self._training, self._data = task, task["training"], data
         self._is_own = LAST_LAYER & ("own" in task)
         self._own = dict.fromkeys(data, self.w)
@@ -74,13 +75,15 @@ class Federation:
         sent = {member: self._clipped(self._train(member, j, number)) for member, number in trained.items()}
         sizes = {member: len(self._data[member][1]) for member in sent}
         totals = [sum(sizes[member] for member in group) for group in summands]
+        if "guard" in self._task and "masking" in self._task:
+            sent = self._shortened(sent, [member for group in summands for member in group])
         if "bits" in self._task and (j > 1 or "masking" not in self._task):
             for group, total in zip(summands, totals, strict=True):
                 for member in group:
                     self._require_rounding(sent[member], rounded[member], sizes[member] / total)
                     sent[member] = rounded[member]
-        if "guard" in self._task:
-            summands = self._guarded(summands, sent, sizes)
+        if "guard" in self._task and "masking" not in self._task:
+            summands = self._guarded(summands, sent)
             totals = [sizes[member] for (member,) in summands]
         means = [np.average([sent[m] for m in group], 0, [sizes[m] for m in group]) for group in summands]
         lower_median = sorted(totals)[(len(totals) - 1) // 2]
@@ -95,12 +98,33 @@ class Federation:
         self._step(mean)
         return {member for index in kept for member in summands[index]}
 
-    def _guarded(
-        self, summands: Sequence[Sequence[str]], sent: Mapping[str, np.ndarray], sizes: Mapping[str, int]
-    ) -> list[Sequence[str]]:
+    def _facts(self, who: str, update: np.ndarray) -> dict[str, Any]:
+        """Return what the guard knows about an update. Under masks, its length is coarse."""
+        q = update * 2 ** self._task["quantisation"]["f"]
+        square, is_wide = int(q @ q), np.abs(q).max() > self._task["quantisation"]["bound"]
+        length = math.isqrt(2 ** square.bit_length() // 2 if "masking" in self._task else square)
+        return {"length": [length] * 2, "n": len(self._data[who][1]), "is_wide": is_wide}
+
+    def _judged(self, updates: Mapping[str, Any]) -> dict[str, Any]:
         f = self._task["quantisation"]["f"]
-        updates = {who: {"length": [int(np.linalg.norm(sent[who]) * 2**f)] * 2, "n": sizes[who]} for (who,) in summands}
-        self._lengths = guard({"guard": self._task["guard"], "f": f, "before": self._lengths, "updates": updates})
+        return guard({"guard": self._task["guard"], "f": f, "before": self._lengths, "updates": updates})
+
+    def _shortened(self, sent: Mapping[str, np.ndarray], included: Sequence[str]) -> dict[str, np.ndarray]:
+        """Return masked updates as their senders shorten them. All trainers have trained for the first model."""
+        present, result = {who: self._facts(who, update) for who, update in sent.items()}, dict(sent)
+        self._latest = self._latest or present
+        for who, update in sent.items():
+            compared = self._latest | {who: present[who]}
+            if who in self._judged(compared)["suspects"]:
+                median = median_high(each["length"][0] for each in compared.values() if each["length"][0])
+                result[who] = update * median / 2 ** self._task["quantisation"]["f"] / np.linalg.norm(update)
+                self.has_left_out |= who in included
+        self._lengths = self._judged({who: present[who] for who in included})
+        self._latest = self._latest | {who: present[who] for who in included}
+        return result
+
+    def _guarded(self, summands: Sequence[Sequence[str]], sent: Mapping[str, np.ndarray]) -> list[Sequence[str]]:
+        self._lengths = self._judged({who: self._facts(who, sent[who]) for (who,) in summands})
         kept = [group for group in summands if group[0] not in self._lengths["suspects"]]
         self.has_left_out |= len(kept) < len(summands)
         return kept
@@ -123,6 +147,7 @@ class Federation:
 
     def _clipped(self, update: np.ndarray) -> np.ndarray:
         limit = self._task["quantisation"]["bound"] / 2 ** self._task["quantisation"]["f"]
+        limit *= 2**14 if self._task["quantisation"].get("wide") == "all" else 1
         sent = np.clip(update, -limit, limit)
         sent = sent * min(1.0, float(self._task["aggregation"].get("norm", math.inf)) / np.linalg.norm(sent))
         self.has_clipped |= not np.array_equal(sent, update)

@@ -23,16 +23,18 @@ _LOW_ORDER = (0, 1, _ORDER_8, 39382357235489614581723060781553021112529911719440
 
 @dataclass(frozen=True)
 class MaskingClaim:
-    """The second argument of masks:Join: ``{"public","num_examples","approval"}``.
+    """The second argument of masks:Join: ``{"public","num_examples","approval","magnitudes"}``.
 
     `public` is the trainer's X25519 public key, and `num_examples` its weight in every round. The optional `approval`
     is an HMAC of the description of the task that a person at the trainer read and approved. The contract only stores
-    it: the trainer keeps the text and the HMAC's key, and can later prove with them what it approved.
+    it: the trainer keeps the text and the HMAC's key, and can later prove with them what it approved. In a task with a
+    guard, `magnitudes` are those of the trainer's first update.
     """
 
     public: str
     num_examples: int
     approval: str | None = None
+    magnitudes: tuple[int, ...] | None = None
 
 
 def masking_claim(what: str, text: str) -> MaskingClaim:
@@ -40,7 +42,8 @@ def masking_claim(what: str, text: str) -> MaskingClaim:
     with Fields.of(what, text) as fields:
         public, num_examples = fields.take("public", args.digest), fields.integer("num_examples", 1)
         approval = fields.take("approval", args.digest) if "approval" in fields else None
-        return MaskingClaim(public, num_examples, approval)
+        magnitudes = fields.take("magnitudes", args.magnitudes) if "magnitudes" in fields else None
+        return MaskingClaim(public, num_examples, approval, magnitudes)
 
 
 def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table: int = 1) -> Masking:
@@ -51,12 +54,13 @@ def join(state: Writer, caller: Caller, task_id: str, claim: MaskingClaim, table
     """
     task = masked_task(state, task_id)
     number = None if table == 1 else table  # The record omits version 1.
-    joined = Masking(task_id, caller.msp_id, claim.public, claim.num_examples, number, claim.approval)
+    joined = Masking(task_id, caller.msp_id, claim.public, claim.num_examples, number, claim.approval, claim.magnitudes)
+    updates.check_magnitudes(state, claim.magnitudes, has_guard=task.guard is not None)
     stored = state.get(Masking, task_id, caller.msp_id)
     if stored is not None:
-        # The trainer joins again. If only `approval` differs, the first record stays. If `table` differs, the new
-        # record replaces it, but only while a repeated analysis waits. The key and the weight can never change.
-        known = replace(stored, approval=joined.approval)
+        # The trainer joins again. If only `approval` or `magnitudes` differ, the first record stays. With another
+        # `table`, the new one replaces it, but only while a repeated analysis waits. Key and weight never change.
+        known = replace(stored, approval=joined.approval, magnitudes=joined.magnitudes)
         if known == joined:
             return stored
         if replace(known, table=joined.table) != joined:

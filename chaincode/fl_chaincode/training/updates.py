@@ -147,3 +147,9 @@ def list_round(state: Reader, task_id: str, number: int) -> list[SubmittedUpdate
     """Return all updates of a round, each with what was revealed."""
     round_ = lookup.round_record(state, task_id, number)
     return [read(state, task_id, number, participant) for participant in sorted(lookup.submitters(state, round_))]
+
+
+def check_magnitudes(state: Writer, magnitudes: tuple[int, ...] | None, *, has_guard: bool) -> None:
+    """Reject a join or an update unless it has magnitudes exactly if its task is masked and has a guard."""
+    if has_guard != (magnitudes is not None) or (has_guard and not state.has_level(5)):
+        raise FLError("FL-MASK-GUARD", "a masked task with a guard needs magnitudes, and no other task has any")

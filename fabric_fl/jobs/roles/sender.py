@@ -44,6 +44,11 @@ class Sender(ABC):
     def publish(self, round_: Round) -> bool:
         """Produce a round's update unless the journal has it, and put its hash on the ledger; return whether it did."""
 
+    @property
+    def trains_before_joining(self) -> bool:
+        """Whether `join` always trains the first update."""
+        return False
+
     def join_again(self, status: TaskStatus) -> bool:
         """Report a new version of the organisation's table, if the task waits for that; return whether it did."""
         return False

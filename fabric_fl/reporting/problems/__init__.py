@@ -15,7 +15,7 @@ from fabric_fl.reporting.problems.evidence import Evidence
 from fabric_fl.reporting.problems.examples import many_examples
 from fabric_fl.reporting.problems.measurements import divergence, from_scores, misfit, worse_than_best
 from fabric_fl.reporting.problems.median import median_of_two
-from fabric_fl.reporting.problems.overlong import overlong
+from fabric_fl.reporting.problems.overlong import overlong, shortened
 from fabric_fl.reporting.problems.problem import KINDS, TaskProblem
 from fabric_fl.reporting.problems.updates import left_out
 
@@ -34,6 +34,7 @@ METRIC_HELP = "Current problems of a running task, which `fabric-fl task show TA
 
 _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     left_out,
+    shortened,
     overlong,
     many_examples,
     column_order,
@@ -43,7 +44,7 @@ _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     worse_than_best,
     median_of_two,
 )
-_CAUSES = ("overlong", "column-order", "harmful", "misfit")
+_CAUSES = ("shortened", "overlong", "column-order", "harmful", "misfit")
 """Each of these explains why members prefer their own updates, and says more than that their data seem to differ."""
 
 

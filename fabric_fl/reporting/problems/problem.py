@@ -10,6 +10,7 @@ from fabric_fl.ledger.display_names import joined, named
 
 LedgerKind = Literal[
     "left-out",
+    "shortened",
     "overlong",
     "many-examples",
     "column-order",
@@ -21,7 +22,7 @@ LedgerKind = Literal[
     "median-of-two",
     "scores-missing",
 ]
-Kind = LedgerKind | Literal["replaced-weights", "frozen-statistics", "shortened", "lost-state", "undelivered"]
+Kind = LedgerKind | Literal["replaced-weights", "frozen-statistics", "lost-state", "undelivered"]
 KINDS: tuple[LedgerKind, ...] = get_args(LedgerKind)
 """The kinds that the ledger shows."""
 
@@ -31,9 +32,9 @@ class TaskProblem:
     """Something that has gone wrong in a task. It prints as what was measured, followed by the next step.
 
     Attributes:
-        kind: `left-out`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`, `diverges`,
-            `worse-than-best`, `median-of-two` or `scores-missing`. An organisation's own `Result` may also have
-            `replaced-weights`, `frozen-statistics`, `shortened`, `lost-state` or `undelivered`.
+        kind: `left-out`, `shortened`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`,
+            `diverges`, `worse-than-best`, `median-of-two` or `scores-missing`. An organisation's own `Result` may also
+            have `replaced-weights`, `frozen-statistics`, `lost-state` or `undelivered`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

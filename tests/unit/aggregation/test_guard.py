@@ -106,11 +106,11 @@ def test_running_statistics_hide_no_overlong_weights_and_are_tested_themselves()
     assert list(found((30, 20), (30, 20), (1000, 20)).suspects) == ["C"]
 
 
-def test_large_running_statistics_may_differ_five_times_as_much_and_trained_weights_may_not():
+def test_large_running_statistics_may_differ_32_times_as_much_and_trained_weights_may_not():
     guard = replace(GUARD, v=3, statistics=(1,))
 
-    assert not found((65, 20), (65, 20), (975, 20), guard=guard).overlong
-    assert list(found((65, 20), (65, 20), (976, 20), guard=guard).suspects) == ["C"]
+    assert not found((65, 20), (65, 20), (6240, 20), guard=guard).overlong
+    assert list(found((65, 20), (65, 20), (6241, 20), guard=guard).suspects) == ["C"]
     assert list(found((64, 20), (64, 20), (193, 20), guard=guard).suspects) == ["C"]
     assert list(found((65, 20), (65, 20), (90, 61), guard=guard).suspects) == ["C"]
 

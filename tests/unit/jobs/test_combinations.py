@@ -57,8 +57,6 @@ FORBIDDEN = [
     (("bits", 16), ("masks", False)),
     (("bits", 16), ("sampling", True)),
     (("scoring", "leave-one-out"), ("bits", 16)),
-    (("masks", True), ("guard", True)),
-    (("bits", 16), ("guard", True)),
     *((("rule", rule), ("guard", True)) for rule in OPTIONS["rule"][2:-1]),
     (("rule", "own"), ("masks", True)),
     (("rule", "own"), ("bits", 16)),
@@ -233,7 +231,9 @@ class Trial:
         holdout = examples(self.members.index(member) + 12, 30)
         try:
             with self.participant(member) as me:
-                return me.train(TASK, self.data[member], holdout=holdout, rule=self.rule, stop=stop)
+                return me.train(
+                    TASK, self.data[member], holdout=holdout, rule=self.rule, stop=stop, accept="clipped-update"
+                )
         except KilledError:
             return self._job(member, stop)
 

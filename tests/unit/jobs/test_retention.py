@@ -58,7 +58,7 @@ def best(consortium):
 
 
 def test_horizon_retention_keeps_recent_rounds_and_the_best_model(consortium, tmp_path):
-    consortium.create_task(**PLAIN, rounds=6, training=DIVERGING)
+    consortium.create_task(**PLAIN, rounds=6, training=DIVERGING, quantisation={"f": 24, "bound": 2**30 - 1})
     (of_0_7_0 := consortium.folder / "Org1MSP/private" / TASK / "horizon.json").parent.mkdir(parents=True)
     of_0_7_0.write_text('{"rounds": 0, "left": []}')
     consortium.run([consortium.participant(msp_id, keep="horizon") for msp_id in ORGANISATIONS])

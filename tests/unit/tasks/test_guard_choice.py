@@ -46,7 +46,10 @@ def drafted(model=MODEL, **fields):
         (NETWORK, {}, True),
         (MODEL, {"bits": 8, "server": {"step": "fedyogi"}}, True),
         (MODEL, {"guard": False}, False),
-        (MODEL, {"masking": True}, False),
+        (MODEL, {"masking": True}, True),
+        (MODEL, {"masking": True, "max_examples": 1}, False),
+        (NETWORK, NOISE | {"masking": True}, False),
+        (ZEROS, {"masking": True}, "wide"),
         (MODEL, {"aggregation": {"rule": "none"}}, "wide"),
         (MODEL, {"aggregation": {"rule": "none"}, "guard": True}, True),
         (MODEL, {"config": {APP_DIGEST: "x"}}, False),
@@ -57,7 +60,7 @@ def drafted(model=MODEL, **fields):
         (ZEROS, {"guard": True}, True),
     ],
 )
-def test_the_guard_is_the_default_of_plain_training_and_the_creator_decides_otherwise(model, fields, has_guard):
+def test_the_guard_is_the_default_of_training_and_the_creator_decides_otherwise(model, fields, has_guard):
     assert choice_in(drafted(model, **fields).spec) == has_guard
 
 
@@ -73,7 +76,7 @@ def test_the_guard_has_the_first_models_lengths_and_leaves_the_other_fields_as_t
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ({"guard": True, "masking": True}, "which masking hides"),
+        ({"guard": True, "masking": True, "max_examples": 1}, "an analysis adds exact totals"),
         ({"guard": True, "aggregation": {"rule": "median"}}, "median already withstands"),
         ({"guard": 3}, "guard"),
         ({"quantisation": {"f": 99}}, "quantisation.f"),
@@ -97,7 +100,7 @@ def test_a_task_file_decides_with_true_and_false_and_plain_brings_the_default_ba
         return "guard" in change(task_file(tmp_path, lines)).spec
 
     assert [has_guard(lines) for lines in ("", "guard: true", "guard: false", "guard: none")] == [1, 1, 0, 0]
-    assert not has_guard("masking: {groups: 1}")
+    assert has_guard("masking: {groups: 1}")
     assert has_guard("masking: {groups: 1}", lambda draft: draft.plain())
     assert not has_guard("masking: {groups: 1}\nguard: false", lambda draft: draft.plain())
 

@@ -244,7 +244,7 @@ def _with_listed_groups(masking: dict[str, Any], original: Mapping[str, Any]) ->
 def _guard_choice(task: Mapping[str, Any]) -> str:
     """Return the form's choice that gives a copy the guard if the task has it; "" leaves it to the default."""
     if not task.get("guard"):
-        return "" if task.get("masking") else "off"
+        return "off"
     return "" if "only" in task["guard"] or (is_guard_default(task) and all(task["guard"]["first"])) else "on"
 
 

@@ -188,10 +188,22 @@ def _optional_ways(ledger: FLLedger, status: TaskStatus) -> Iterator[WayOn]:
         yield continuation(ledger, task, absent, hint=hint)
         if round_.groups and not set(absent) <= set(round_.validators):  # Only a validator can report a lost key.
             yield continuation(ledger, task, hint=f"That gives each trainer a new key. {_LOST_KEY_HINT}")
-    elif len(task.groups) > 1 and (left := tuple(sorted(who_left(ledger).intersection(task.trainers)))):
-        yield continuation(ledger, task, left, restart=True, hint="Otherwise its masking group sits out all rounds.")
-    elif task.masking is not None and (members := kept_sitting_out(ledger, status)):
-        yield continuation(ledger, task, hint="It gets no update from " + all_of(members) + f". {_LOST_KEY_HINT}")
+    elif way := way_for_idle_group(ledger, status):
+        yield way
+
+
+def way_for_idle_group(ledger: FLLedger, status: TaskStatus) -> WayOn | None:
+    """Return how a masking group that keeps sitting out can train again, while others go on; None if none does."""
+    task = status.task
+    if len(task.groups) < 2 or status.finished or status.ending:
+        return None
+    if left := tuple(sorted(who_left(ledger).intersection(task.trainers))):
+        hint = "The masking partners of " + all_of(left) + f" sit out all rounds of {task.id}."
+        return continuation(ledger, task, left, restart=True, hint=hint)
+    if members := kept_sitting_out(ledger, status):
+        hint = f"{task.id} gets no update from " + all_of(members) + f". {_LOST_KEY_HINT} A new task has new keys."
+        return continuation(ledger, task, hint=hint)
+    return None
 
 
 def continuation(
@@ -241,7 +253,7 @@ def _ask_again(ledger: FLLedger, task: Task, name: str, absent: tuple[str, ...],
     end, remaining = f"end {name_of(task)}", set(task.trainers).difference(absent)
     if not absent:
         return _end(task, f"{end}, and create it again", hint)
-    newcomers = {f"newcomer {number}" for number in range(MIN_GROUP_SIZE - len(remaining))} if task.masking else set()
+    newcomers = {f"newcomer-{number}" for number in range(MIN_GROUP_SIZE - len(remaining))} if task.masking else set()
     instead = ("with another organisation in place of " if newcomers else "without ") + all_of(absent)
     with suppress(LedgerFormatError):  # Creating the new task will then fail, and explain why.
         if MaskedTasks.begun(ledger, ending=task.id).exposed_by_next(task, name, remaining | newcomers):

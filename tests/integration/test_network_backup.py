@@ -133,7 +133,7 @@ def test_the_service_stays_off_when_the_ledger_goes_back_and_a_changed_consortiu
     said = call("restore", "backup").stdout
 
     assert "network service --install` starts the service again." in said
-    assert "Jobs send nothing more in the masked tasks that were running." in said
+    assert "send nothing more in the masked tasks that were running" in said
     assert is_restored(PRIVATE, "masked")
     assert not Path(".network/service.json").exists()
     assert list(pids(Home.at(".network"))) == ["devnet"]

@@ -54,8 +54,8 @@ def restore(folder: Path, rewind: bool, accept_damage: bool, no_wait: bool, home
     lines = [f"The backup of {made:%Y-%m-%d %H:%M} UTC is restored, and the network is up."]
     if done.has_gone_back:
         lines.append(
-            "The ledger is back at that time. Before any job starts, replace each masked task that was running: "
-            "`fabric-fl task next OLD NEW`, and `fabric-fl task cancel OLD`."
+            "The ledger is back at that time. Your jobs send nothing more in the masked tasks that were running: "
+            "`fabric-fl todo` shows how to continue them. Do that before other companies' jobs start."
         )
     if (done.backup.home.root / SETTINGS_FILE).exists():
         lines.append(f"{Home.at(home).command('network', 'service', '--install')} starts the service again.")

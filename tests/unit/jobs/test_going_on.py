@@ -14,7 +14,6 @@ from waiting import wait_for
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs import signs_of_life
-from fabric_fl.reporting import nextstep
 from fabric_fl.reporting.nextstep import next_steps
 from fabric_fl.workspace.actions import continue_task
 from fl_chaincode.records import Consent
@@ -82,10 +81,7 @@ def test_the_advice_of_todo_gives_a_model_without_the_consent_of_a_member_that_i
         assert list(jobs.ledger.records(Consent)) == []
 
 
-def test_of_nine_members_one_group_goes_on_alone_and_the_advice_of_todo_lets_all_eight_train(
-    tmp_path, typing, monkeypatch
-):
-    monkeypatch.setattr(nextstep, "_BRIEF_S", 0)
+def test_of_nine_members_one_group_goes_on_alone_and_the_advice_of_todo_lets_all_eight_train(tmp_path, typing):
     with separate_jobs(tmp_path, sites(9)) as jobs:
         lose_the_last(jobs, rounds=12).ledger.withdraw()
         del jobs.tables["Site9"]

@@ -144,7 +144,8 @@ class _Ledger:
     def records(self, kind: type, _where: object) -> Iterable[Merit | Masking]:
         if kind is Merit:
             return self.totals.of(Merit, self._task.trainers).values()
-        return [Masking(self._task.id, member, "", count) for member, count in self._examples.items()]
+        joined = self._examples.items() if kind is Masking else ()
+        return [Masking(self._task.id, member, "", count) for member, count in joined]
 
     def head(self, _task: str) -> SimpleNamespace:
         return SimpleNamespace(status=RUNNING)  # No simulated task ends early.

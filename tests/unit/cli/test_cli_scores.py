@@ -27,6 +27,7 @@ server: {step: fedavg, learning_rate: "1"}
 quantisation: {f: 24, bound: 134217728}
 max_examples: 1000
 scoring: {rule: standing}
+sending: in two steps
 budget: 900
 horizon_rounds: 10
 """

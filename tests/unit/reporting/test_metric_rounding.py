@@ -12,7 +12,7 @@ from fabric_fl.reporting.metric_rounding import EXACT, Rounding
 from fabric_fl.reporting.model_quality import outcome
 from fabric_fl.scoring.rounding import rounded_metrics
 
-MASKED = SimpleNamespace(data=None, masking=SimpleNamespace(v=2), stop=SimpleNamespace(metric="f1"))
+MASKED = SimpleNamespace(data=None, unit=None, masking=SimpleNamespace(v=2), stop=SimpleNamespace(metric="f1"))
 COUNTS = st.none() | st.integers(10, 10**6)
 
 

@@ -26,9 +26,9 @@ def test_accuracy_is_stated_per_100_records_without_a_baseline_from_other_record
     assert told({1: measured(0.76, 0.5, 10_000)}) == "The global model is right for 76.0 of 100 records."
 
 
-def test_the_best_model_is_the_first_with_the_lowest_loss():
+def test_the_best_model_is_the_newest_with_the_lowest_loss():
     summary = outcome(
-        "binary_crossentropy", DATA, {3: measured(0.9, 0.4), 4: measured(0.8, 0.3), 5: measured(0.9, 0.3)}
+        "binary_crossentropy", DATA, {3: measured(0.9, 0.3), 4: measured(0.8, 0.3), 5: measured(0.9, 0.4)}
     )
 
     assert (summary.best, summary.last, summary.newest, summary.examples) == (4, 5, 0.9, PATIENTS)

@@ -409,7 +409,7 @@ def test_both_jobs_warn_if_the_second_has_the_key_too_in_a_task_with_a_deadline(
     monkeypatch.setattr(Member, "__init__", start_from_copy)
     task = {"masking": {"groups": 1}, "patience_s": 120}
 
-    history = history_of(("Org3/1/training/1", "second job", 400, 1), task=task, training_s=300)
+    history = history_of(("Org3/2/training/1", "second job", 400, 1), task=task, training_s=300)
 
     assert sum("says: Another job of your organisation" in line for line in history.lines) == 2
 

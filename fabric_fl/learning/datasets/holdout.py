@@ -179,10 +179,13 @@ class HoldoutFraction:
                 remedy="Give a share such as 0.2, or the held-out data themselves.",
             )
 
-    def holdout_mask(self, parts: Iterable[tuple[Array, Array]]) -> npt.NDArray[np.bool_]:
+    def holdout_mask(
+        self, parts: Iterable[tuple[Array, Array]], sequence: Labels | None = None
+    ) -> npt.NDArray[np.bool_]:
         """Return a boolean mask of the examples to hold out, decided by hashing each example's features and label.
 
-        `parts` yields the examples in chunks of (features, labels).
+        `parts` yields the examples in chunks of (features, labels). After a rescaling, they are recognised by the
+        sequence of their labels, or by `sequence` if they have no separate ones.
         """
         features, whole, labels = [], [], []
         for x, y in parts:
@@ -192,7 +195,8 @@ class HoldoutFraction:
                 hashed.update(label_bytes := label.tobytes())
                 labels.append(zlib.crc32(label_bytes))
                 whole.append(_first_64_bits(hashed.digest()))
-        examples = _Hashed(np.array(whole, np.uint64), np.array(features, np.uint64), np.array(labels, np.uint32))
+        sequence = np.array(labels, np.uint32) if sequence is None else sequence
+        examples = _Hashed(np.array(whole, np.uint64), np.array(features, np.uint64), sequence)
         if self.memory is None:
             self._hashed.append(examples)
         return self._mask_of(examples)

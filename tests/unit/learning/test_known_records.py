@@ -1,11 +1,13 @@
 """A held-out record stays held out after its columns were rescaled, reordered or joined by new records."""
 
 import numpy as np
+import pandas as pd
 import pytest
 from network_in_memory import NAMES, network_in_memory
 
 from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.datasets.holdout import HoldoutFraction, HoldoutMemory
+from fabric_fl.learning.own_code.examples import holdout_mask
 from hlf.osutil.json_files import DamagedFileError
 
 X = np.random.default_rng(0).normal(size=(400, 3))
@@ -28,6 +30,19 @@ def test_rescaled_records_keep_their_side_also_beside_new_ones_and_in_a_later_or
     assert held(X[order] / 1.01, Y[order]).tolist() == scaled[order].tolist()
     assert held(X[order] * 3, Y[order]).tolist() == scaled[order].tolist()
     assert held(X[:300], Y[:300]).tolist() == first.tolist()
+
+
+@pytest.mark.parametrize("last", [Y, X[:, 0] ** 2, np.array(["ill", None])[Y]], ids=["labels", "numbers", "texts"])
+def test_the_records_of_a_single_table_keep_their_side_after_a_rescaling(tmp_path, last):
+    table = pd.DataFrame(X).assign(last=last)
+    scaled = table.apply(lambda column: column / 1.01 - 3 if column.dtype == float else column)
+
+    first, second = (
+        holdout_mask(each, HoldoutFraction(0.2, HoldoutMemory(tmp_path))) for each in (table[:300], scaled)
+    )
+
+    assert 30 < first.sum() < 90
+    assert second[:300].tolist() == first.tolist()
 
 
 def test_a_larger_share_of_rescaled_records_includes_the_smaller_one(held):

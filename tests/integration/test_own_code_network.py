@@ -217,10 +217,10 @@ def test_running_statistics_get_the_plain_mean_under_momentum_also_in_a_continue
 
 
 def test_clipping_stops_the_job_and_the_quantisation_that_it_names_gives_the_right_model(network):
-    prices, north = np.array([50_000.0, 0.5, 200_000.0]), network["North"]
+    prices, north = np.array([5e6, 0.5, 2e7]), network["North"]
     options = {"model": {"price": np.zeros(3)}, "fit": lambda model, job: {"price": prices}, "examples": 10}
     north.create_task("clipped", fl.weights_of(options["model"]), rounds=1, scoring={"rule": "none"})
-    with pytest.raises(TrainerError, match=r"changed the array 'price' by 2e\+05, .* clip that to 64") as raised:
+    with pytest.raises(TrainerError, match=r"changed the array 'price' by 2e\+07, .* clip that to 1048576") as raised:
         network.train("clipped", **options)
     assert north.ledger.updates("clipped", 1) == ()
     assert re.search("learning rate is too high.*clipped-update.*affects every member's model", raised.value.remedy)
@@ -229,7 +229,7 @@ def test_clipping_stops_the_job_and_the_quantisation_that_it_names_gives_the_rig
     north.create_task("wide", {"from": "clipped"}, quantisation=quantisation)
 
     assert network.train("wide", **options).model["price"].tolist() == prices.tolist()
-    assert network.train("clipped", accept="clipped-update", **options).model["price"].tolist() == [64, 0.5, 64]
+    assert network.train("clipped", accept="clipped-update", **options).model["price"].tolist() == [2**20, 0.5, 2**20]
 
 
 def test_local_arrays_pass_to_a_task_that_continues(network):

@@ -53,7 +53,7 @@ def test_the_others_continue_from_the_best_model_without_a_member_whose_labels_a
 
 
 def test_a_masked_task_goes_back_to_the_model_before_the_ruin_with_the_same_members(network, caplog):
-    create(network, masking={"groups": 1})
+    create(network, masking={"groups": 1}, guard=False)
     first = train(network, east_fit=reversing_in(4))
     assert [problem.kind for problem in first.problems] == ["diverges"]
 

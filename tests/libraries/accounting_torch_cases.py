@@ -236,7 +236,7 @@ class Scenario:
         draw = random.Random(seed)
         kinds = ["trained", *draw.choices(KINDS, k=draw.randint(1, 5))]
         self.seed, self.kinds = seed, {f"{kind}{place}": kind for place, kind in enumerate(kinds)}
-        self.scales = {name: draw.choices([1, 1e-10, 1e6], [16, 1, 1])[0] for name in self.kinds}
+        self.scales = {name: draw.choices([1, 1e-10, 1e10], [16, 1, 1])[0] for name in self.kinds}
         usual = ("trained", "buffer", "counter")
         self.changed = {name for name, kind in self.kinds.items() if draw.random() < (0.9 if kind in usual else 0.25)}
         self.changed.add("trained0")

@@ -65,7 +65,7 @@ def test_each_model_is_the_mean_of_the_trained_ones_and_the_audit_holds(tmp_path
     data = {name: digits(slice(number, 24, 3)) for number, name in enumerate(NAMES)}
     with network_in_memory(tmp_path, []) as network:
         me = network["North"]
-        assert me.create_task("t", fl.weights_of(first), rounds=2, **fields).quantisation.statistics
+        assert me.create_task("t", fl.weights_of(first), rounds=2, **fields).quantisation.wide
         assert not network.train("t", data, model=lambda: copy.deepcopy(first), fit=fit).problems
         for number, states in trained.items():
             expected = mean_of(states)

@@ -114,7 +114,7 @@ class FirstKerasChecks:
 
         assert mean == pytest.approx(np.mean([x.mean(0) for x, _ in DATA.values()], 0) / 2, rel=0.03)
         assert variance == pytest.approx((1 + np.mean([x.var(0) for x, _ in DATA.values()], 0)) / 2, rel=0.03)
-        assert task.masking or task.guard.statistics == (2, 3)
+        assert task.guard.statistics == (2, 3)
 
     def test_a_task_with_only_frozen_statistics_lists_none(self, keras, network):
         task = network["North"].create_task("old", normalised(keras, trainable=False), server={"step": "fedadam"})

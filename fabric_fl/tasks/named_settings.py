@@ -31,3 +31,8 @@ def with_named_settings(spec: Mapping[str, Any], written: Collection[str], earli
         inherited = [name for name in named if is_same_optimizer or name not in ("learning_rate", *SETTINGS)]
         named = sorted(name for name in NAMEABLE if name in (*written, *inherited))
     return training | {"named": named} if named and spec["model"]["kind"] in _KINDS else training
+
+
+def with_explicit_names(spec: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a task's `training` for a file that has every setting, but is to name no more of them than the task."""
+    return ({"named": []} if spec["model"]["kind"] in _KINDS else {}) | dict(spec["training"])

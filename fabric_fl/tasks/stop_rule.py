@@ -30,9 +30,9 @@ def limits_in_millionths(written: Field) -> dict[str, int]:
 
 
 def as_written(stop: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a stop rule of the ledger as a task file has it."""
+    """Return a stop rule of the ledger as a task file has it: without `v`, so that whole numbers count as written."""
     limits = {name: f"{Decimal(stop[name]) / _ONE:f}" for name in LIMITS if stop.get(name) is not None}
-    return {**stop, **limits}
+    return {name: value for name, value in stop.items() if name != "v"} | limits
 
 
 def in_column_unit(stop: Mapping[str, Any], written: Field | None, earlier: Task) -> dict[str, int]:

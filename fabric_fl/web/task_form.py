@@ -25,7 +25,7 @@ from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
-from fabric_fl.tasks.named_settings import with_named_settings
+from fabric_fl.tasks.named_settings import with_explicit_names, with_named_settings
 from fabric_fl.tasks.notices import task_notices, unmasked_notices
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
@@ -319,6 +319,7 @@ def to_zip(draft: TaskDraft) -> bytes:
     written = _without_none(draft.spec)
     written["model"] = {"kind": model["kind"], "architecture": "model.json", "loss": model["loss"]}
     written["model"]["initial"] = "initial.safetensors"
+    written["training"] = with_explicit_names(written)
     written.setdefault("start", "at once")
     written.pop("unit", None)  # It follows from the schema.
     if "masking" not in written:

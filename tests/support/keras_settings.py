@@ -56,6 +56,19 @@ class KerasSettingsChecks:
             with pytest.raises(fl.FabricFLError, match=message):
                 OwnTask(tmp_path, model, training=training).trainer(FAR, model=model)
 
+    def test_a_named_rate_is_an_error_if_a_further_optimizer_trains(self, keras, tmp_path):
+        class Stepping(keras.callbacks.Callback):
+            def on_epoch_end(self, _epoch, _logs=None):
+                self.model.second.iterations.assign_add(1)
+
+        model = step_counter(keras)
+        model.second = keras.optimizers.SGD()
+        task = OwnTask(tmp_path, model, learning_rate=0.1, batch_size=64)
+
+        assert len(task.rounds(1, FAR, None, model=model)) == 1
+        with pytest.raises(fl.FabricFLError, match="also trains with an optimizer besides"):
+            task.rounds(1, FAR, None, model=model, callbacks=[Stepping()])
+
     def test_batches_that_only_their_owner_can_change_must_have_a_named_size(self, keras, tmp_path):
         def batches():
             while True:

@@ -472,7 +472,8 @@ class RoundCalls:
             return (self.pick([task["sponsor"], voter, who]), "tasks:Cancel", name)
         if kind < 9:
             function = self.pick(["updates:Reveal", "rounds:Seal", "rounds:Abort", "rounds:Settle"])
-            return (self.pick([who, *closed]), function, name, number)
+            when = ["now"] if function == "rounds:Abort" and number % 2 else []
+            return (self.pick([who, *closed]), function, name, number, *when)
         if kind > 14:
             return self.masked_call(task, round_, who)
         if kind == 14:

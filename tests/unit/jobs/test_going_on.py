@@ -137,12 +137,12 @@ def test_only_the_creators_accepted_task_next_ends_the_old_task(tmp_path):
 
 @pytest.mark.parametrize("is_at_work", [False, True])
 def test_a_cancelled_round_waits_only_for_a_member_at_work(tmp_path, monkeypatch, is_at_work):
-    monkeypatch.setattr(signs_of_life, "INTERVAL_S", 1.0)
+    monkeypatch.setattr(signs_of_life, "INTERVAL_S", 2.0)
     is_training, release = threading.Event(), threading.Event()
 
     def slow(model, job):
         is_training.set()
-        release.wait(4)
+        release.wait(6)
         return fit(model, job)
 
     with separate_jobs(tmp_path) as jobs:

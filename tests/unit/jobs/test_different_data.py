@@ -6,7 +6,8 @@ from mistaken_members import CLASSES, create, evaluate, fit, initial, records, r
 from network_in_memory import NAMES, network_in_memory
 
 import fabric_fl as fl
-from fabric_fl.aggregation.millionths import OWN_ADVANTAGE, column_checksums
+from fabric_fl.aggregation.millionths import OWN_ADVANTAGE
+from fabric_fl.ledger.column_orders import column_order
 from fabric_fl.reporting.problems import evidence, read_problems
 from fabric_fl.workspace.approval_text import statement
 from fl_chaincode.records import Opening
@@ -183,6 +184,6 @@ def test_a_member_that_has_corrected_its_labels_gets_no_further_notice(network, 
 def test_columns_whose_names_had_invalid_bytes_have_checksums():
     name = b"gr\xf6\xdfe".decode(errors="surrogateescape")
 
-    first, second = (column_checksums("t", order).values() for order in ([name, "age"], ["age", name]))
+    first, second = (column_order("t", "Org1MSP", order) for order in ([name, "age"], ["age", name]))
 
-    assert [one == other for one, other in zip(first, second, strict=True)] == [True, False]
+    assert (first.names == second.names, first.order == second.order) == (True, False)

@@ -1,14 +1,16 @@
-"""A released version's backup can be restored: its task continues, and its revocation stays in force."""
+"""A released version's backup can be restored: its task goes on in a new one, and its revocation stays in force."""
 
 from __future__ import annotations
 
 import json
+import shlex
 import tarfile
 
+import numpy as np
 import pytest
 from click.testing import CliRunner
 from leave_backup import PORTS, PURPOSE, create_for_purpose, declared_records
-from leave_own_code import STOPPED_IN, fit_line, line, records, train
+from leave_own_code import PROGRAMS, ROUNDS, SIZES, STOPPED_IN, descend, fit_line, line, records, train
 from leave_unfinished import outcome
 from release_variants import folders_since
 
@@ -54,12 +56,27 @@ def home(version, ports, tmp_path_factory):
         network.down(home)
 
 
-def test_a_half_done_masked_task_ends_with_the_same_models_and_payments(home, stored):
+def test_a_half_done_masked_task_keeps_its_models_and_goes_on_as_todo_says(home, stored, monkeypatch):
     assert outcome(home, "masked")["digests"] == stored["masked"]["digests"][:STOPPED_IN]
+    profile = ["--profile", str(home / "org1")]
+    steps = json.loads(CliRunner().invoke(main, ["todo", "--json", *profile]).stdout)
+    (step,) = (step for step in steps if step["task"] == "masked")
+    assert step["command"].startswith("fabric-fl task next masked masked-2 --profile")
 
-    train(home, "masked")
+    done = CliRunner().invoke(main, shlex.split(step["command"])[1:])
+    assert done.exit_code == 0, done.output
+    train(home, "masked")  # The jobs end its last round, and pay.
+    monkeypatch.setitem(PROGRAMS, "masked-2", PROGRAMS["masked"])
+    model = train(home, "masked-2").model
 
-    assert outcome(home, "masked") == stored["masked"]
+    ended = outcome(home, "masked")
+    assert ended["digests"] == stored["masked"]["digests"][: len(ended["digests"])]
+    assert all(ended["paid"].values())
+    slopes, intercept = line().values()
+    for _ in range(ROUNDS):
+        own = [descend(slopes, intercept, records(site, size), 0.25) for site, size in enumerate(SIZES)]
+        slopes, intercept = (np.average(arrays, 0, SIZES) for arrays in zip(*own, strict=True))
+    np.testing.assert_allclose([*model["slopes"], *model["intercept"]], [*slopes, *intercept], atol=1e-5)
 
 
 def test_the_releases_export_and_a_new_one_hold_and_name_the_revocation(home, stored, tmp_path):

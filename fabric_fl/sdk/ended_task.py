@@ -46,8 +46,15 @@ def comparing_records(part: Participation, task: Task, stop: threading.Event | N
         yield
         return
     # Own code may change its arrays. A table must first be read by the job, which reports what is wrong with it.
-    _store(file, _digest(part, task) if part.table is None else None)
-    yield
+    digest = _digest(part, task) if part.table is None else None
+    has_changed = file.exists() and file.read_bytes() != digest
+    _store(file, digest)
+    try:
+        yield
+    except Exception:
+        if has_changed:  # The job may have been refused for these very records, so it is unknown which have trained.
+            _store(file, None)
+        raise
     if part.table is not None:
         _store(file, _digest(part, task))
 

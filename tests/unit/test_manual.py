@@ -20,7 +20,7 @@ from fabric_fl.learning import describe_mlp
 from fabric_fl.learning.optimizers import DEFAULTS as OPTIMIZERS
 from fabric_fl.tasks.arguments import draft_of
 from fabric_fl.tasks.dp_calibration import DELTA
-from fabric_fl.tasks.taskfields import FIELDS, with_defaults
+from fabric_fl.tasks.taskfields import DEFAULT_RULE, FIELDS, with_defaults
 from fl_chaincode.reference import describe
 
 pytestmark = pytest.mark.text
@@ -34,12 +34,13 @@ def text_of(path):
 
 
 def task_of(trainers, **fields):
-    return with_defaults({"id": "t", "trainers": [f"Org{n}MSP" for n in range(trainers)], **fields})
+    members = [f"Org{n}MSP" for n in range(trainers)]
+    return with_defaults({"id": "t", "model": {"kind": "numpy-mlp"}, "trainers": members, **fields})
 
 
 def stated_defaults():
     few, many = task_of(3), task_of(20)
-    rule, server = few["aggregation"], task_of(3, server={"step": "fedadam"})["server"]
+    rule, server = DEFAULT_RULE, task_of(3, server={"step": "fedadam"})["server"]
     devices = {option.name: option.default for option in participant.commands["run"].params}
     dishonest = [WORDS[min(task["q"] - 1, len(task["validators"]) - task["q"])] for task in (few, many)]
     validators = WORDS[len(many["validators"])]
@@ -66,7 +67,7 @@ def stated_defaults():
         ("verification", f"at most {WORDS[rule['heaviest']]} times the median"),
         ("pay", f"At most {WORDS[many['k']]} trainers are selected"),
         ("pay", f"At most {validators} trainers are validators"),
-        ("scoring", f"**`{few['scoring']['rule']}`** applies if a task file has no `scoring`"),
+        ("pay", f"the default, `scoring: {{rule: {few['scoring']['rule']}}}`"),
         ("companies", f"at most {validators} trainers validate a task. Any {WORDS[many['q']]} of them"),
         ("non-iid", f"models (default: {task_of(3, training={'decay': '0.5'})['training']['decay_every']})"),
         ("differential-privacy", f"| `epsilon`, `delta` | \N{EN DASH}, {DELTA} |"),
@@ -82,18 +83,21 @@ def test_the_pages_state_the_defaults_of_the_code():
     assert [(name, said) for name, said in stated_defaults() if said not in text_of(files[name])] == []
 
 
-def test_only_a_built_in_network_has_a_fixed_bound_as_the_manual_says():
-    def rule_of(model):
-        return draft_of(model, {"id": "t", "trainers": ["AMSP", "BMSP", "CMSP"]}).spec["aggregation"]
+def test_only_a_built_in_network_with_a_schema_has_a_fixed_bound_as_the_manual_says(tmp_path):
+    def rule_of(model, **fields):
+        return draft_of(model, {"id": "t", "trainers": ["AMSP", "BMSP", "CMSP"], **fields}).spec["aggregation"]
 
     own = rule_of(fl.weights_of([np.zeros(3, np.float32)]))
 
-    assert rule_of(describe_mlp([4, 1]))["rule"] == "norm-bound"
-    assert own["rule"] == "none"
+    (tmp_path / "schema.yaml").write_text("{target: b, columns: [{name: a, kind: yes-no}, {name: b, kind: yes-no}]}")
+    assert rule_of(None, data=tmp_path / "schema.yaml") == DEFAULT_RULE
+    assert own["rule"] == rule_of(describe_mlp([4, 1]))["rule"] == "none"
     assert f"the default `{{rule: none, heaviest: {own['heaviest']}}}` has no fixed bound" in text_of(
         "docs/reference/task-settings.md"
     )
-    assert "own model, with noise or in an analysis, a liar can set every number" in text_of("docs/train/poisoning.md")
+    assert "own model, without a schema, with noise or in an analysis, a liar can set every number" in text_of(
+        "docs/train/poisoning.md"
+    )
 
 
 def test_every_page_has_its_own_name_and_is_in_the_navigation_and_the_index():

@@ -6,6 +6,7 @@ import pytest
 from network_in_memory import network_in_memory
 
 import fabric_fl as fl
+from fabric_fl.tasks.cancel import end_task
 
 X = np.random.default_rng(0).normal(size=(30, 2))
 Y = X @ [1.0, -2.0]
@@ -87,4 +88,23 @@ def test_a_data_set_may_augment_its_records_and_so_gets_only_the_warning(train, 
     first = train(Augmenting())
 
     assert train(Augmenting()).digest == train((X, Y)).digest == first.digest
+    assert has_warned(said)
+
+
+def test_a_job_that_was_refused_for_its_records_does_not_make_the_earlier_ones_wrong(tmp_path, said):
+    def failing(model, job):
+        if job.round > 1:
+            raise ValueError("not now")
+        return fit(model, job)
+
+    with network_in_memory(tmp_path, said, names=["North"]) as network:
+        me, code = network["North"], {"model": {"w": np.zeros(2)}, "fit": failing}
+        me.create_task("task", fl.weights_of(code["model"]), rounds=3, masking=False)
+        for data in (X, Y), (X + 1, Y):
+            with pytest.raises(Exception, match="not now"):
+                me.train("task", data, **code)
+        me.ledger.cancel_task("task")
+        end_task(me.ledger, "task")
+
+        assert me.train("task", (X, Y), **code).number == 1
     assert has_warned(said)

@@ -27,6 +27,7 @@ from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.ledger.sent_updates import has_update
 from fabric_fl.notices import Notice, warn
 from fabric_fl.notices.codes import WAITING
+from fabric_fl.reporting.ways_on import continuation
 from fl_chaincode.records import Join
 
 logger = logging.getLogger(__name__)
@@ -154,7 +155,7 @@ class ConsentCheck:
         task = self._context.task
         if is_analysis(task):
             return others.safe_trainers_hint(task, tuple(cases))
-        return f"With `fabric-fl task next {task.id} NAME --restart`, its creator needs nobody's consent."
+        return "Without any consent, " + continuation(self._context.ledger, task, restart=True).sentence
 
     def _record_consent(self) -> None:
         with suppress(ContractTooOldError):

@@ -11,6 +11,7 @@ from fabric_fl.learning.disclosure.repeated_records import RepeatedRecords
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.notices import Notice
+from fabric_fl.reporting.ways_on import continuation
 from fl_chaincode.records import FINISHED
 
 
@@ -63,12 +64,12 @@ class RepetitionCheck:
         self._has_noted = True
 
     def _ask(self, earlier: str) -> None:
-        task = self._context.task.id
-        if not self._context.has_sent():
+        context, task = self._context, self._context.task.id
+        if not context.has_sent():
             self._consent.require_own(
                 f"everybody could work out the few records in which your data for {task} differ from those for "
                 f"{earlier}, which has trained from the same model",
-                f"Use the earlier records, or ask the creator for `fabric-fl task next {task} NAME --restart`.",
+                "Use the earlier records. Or " + continuation(context.ledger, context.task, restart=True).sentence,
             )
 
     @cached_property

@@ -3,17 +3,37 @@
 from __future__ import annotations
 
 import hashlib
+from contextlib import suppress
 
 import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, decode_model, encode
+from fabric_fl.blobs import BlobReader, BlobUnavailableError
 from fabric_fl.learning.own_code.architecture import Architecture
 from fabric_fl.learning.registry import kind_of
+from fabric_fl.ledger import FLLedger
+from fabric_fl.models import CommittedModels
 from fabric_fl.tasks.running_statistics import statistics_of
 from fl_chaincode.records import Task
 
 _LARGEST_NOISE = 0.1
 """The deviation of the values that are added to a small model whose arrays are all constant."""
+
+
+def before_and_after_training(ledger: FLLedger, reader: BlobReader, task: Task) -> tuple[bytes, bytes]:
+    """Return the blobs of a task's first and newest model, whose difference shows which arrays are trained.
+
+    If the task has trained no model, they are those of another task that has its first model, and has trained one.
+    """
+    first, ledger = CommittedModels(ledger, reader, task).weights(0).path.read_bytes(), ledger.tolerant()
+    if trained := ledger.head(task.id).j:
+        return first, CommittedModels(ledger, reader, task).weights(trained).path.read_bytes()
+    for model in ledger.models_with_digest(task.model.initial):
+        if trained := ledger.head(model.task).j:
+            models = CommittedModels(ledger, reader, ledger.task(model.task), patience=0)
+            with suppress(BlobUnavailableError):
+                return models.weights(0).path.read_bytes(), models.weights(trained).path.read_bytes()
+    return first, first
 
 
 def redrawn_model(task: Task, first: bytes, newest: bytes, name: str) -> bytes:
@@ -24,8 +44,8 @@ def redrawn_model(task: Task, first: bytes, newest: bytes, name: str) -> bytes:
 
     Args:
         task: The task.
-        first: The blob of its first model.
-        newest: That of its newest model.
+        first: The blob of its model before training.
+        newest: That after training.
         name: The ID of the new task. It seeds the draw, so that a repeated command gives the same task.
     """
     tensors, trained = decode_model(first).tensors, decode_model(newest).tensors

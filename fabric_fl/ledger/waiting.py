@@ -54,7 +54,7 @@ class Wait:
             (become selectable as a trainer), "update" (submit an update), "exchange" (send a message in a linked
             analysis), "reveal" (open the commitment to an update), "result" (recompute the aggregate), "commit" (commit
             a result that has a quorum), "decision" (close, abort or repeat a round that has no such result), "scores"
-            (reveal the scores of an ended task) "settlement" (have its rounds paid) or "consent" (agree to a
+            (reveal the scores of an ended task), "settlement" (have its rounds paid) or "consent" (agree to a
             revealed update).
         organisations: The MSP IDs of the awaited organisations.
     """

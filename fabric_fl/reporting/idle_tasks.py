@@ -14,11 +14,12 @@ from fabric_fl.ledger.display_names import all_of, joined
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.waiting import Standstill, Wait, commit_wait
 from fabric_fl.ledger.withheld_updates import why_withheld
-from fabric_fl.reporting.ways_on import task_wait
+from fabric_fl.reporting.ways_on import FindWait, task_wait
+from fl_chaincode.records import Task
 
 IDLE_S = 60.0
 """Seconds without progress after which a task is explained."""
-_WITHOUT_WORK = ("join", "commit", "decision", "settlement")
+_WITHOUT_WORK = ("commit", "decision", "settlement")
 """Steps that a running job takes at once. The others may take hours of training, scoring or uploading."""
 
 AtWork = Callable[[Sequence[str]], bool | None]
@@ -48,6 +49,7 @@ def idle_task(
     idle_s: float | None,
     is_at_work: AtWork = lambda _organisations: None,
     wait: Wait | None = None,
+    find_wait: FindWait = task_wait,
 ) -> IdleTask | None:
     """Return why a task that is running, or not yet settled, stands still; None if it does not.
 
@@ -57,10 +59,11 @@ def idle_task(
         idle_s: Seconds since the task last advanced; None if that is unknown.
         is_at_work: A task does not stand still while an organisation that it waits for is at work.
         wait: What the task waits for, if the caller knows more than the ledger shows.
+        find_wait: Says whom the task waits for, and the ways on.
     """
     if idle_s is None or idle_s < IDLE_S:
         return None
-    if (held := task_wait(ledger, status)) is None:
+    if (held := find_wait(ledger, status)) is None:
         return None
     wait = wait or held.wait
     if isinstance(wait, Standstill):
@@ -70,13 +73,20 @@ def idle_task(
         return None
     if is_working is not None and wait.what == "result":  # A quorum does not wait for validators that are not at work.
         wait = commit_wait(status) or wait
-    is_certain = is_working is not None or wait.what in _WITHOUT_WORK
+    is_certain = is_working is not None or not takes_work(status.task, wait)
     doubt = "" if is_certain else "A job that runs may still be at work. "
     check = "Check the job at " + all_of(wait.organisations) + ": `fabric-fl doctor` there shows what hinders it. "
     if wait.what in ("update", "reveal") and (reasons := why_withheld(ledger, status, wait.organisations)):
         check = reasons + " " + check
     remedy = joined(" ", filter(None, (doubt + check + _needs(status, wait), held.advice)))
     return IdleTask(wait, _problem(wait, idle_s), remedy, is_certain)
+
+
+def takes_work(task: Task, wait: Wait) -> bool:
+    """Return whether a running job may need hours for this step. A guard under masks makes it train before it joins."""
+    if wait.what == "join":
+        return task.masking is not None and task.guard is not None
+    return wait.what not in _WITHOUT_WORK
 
 
 def _problem(wait: Wait, idle_s: float) -> str:

@@ -87,13 +87,20 @@ class TaskWait:
         return joined(" ", (way.sentence for way in self.ways))
 
 
-def task_wait(ledger: FLLedger, status: TaskStatus, *, is_restored: bool = False) -> TaskWait | None:
+FindWait = Callable[[FLLedger, TaskStatus], TaskWait | None]
+"""`task_wait`, with what a job knows beyond the ledger."""
+
+
+def task_wait(
+    ledger: FLLedger, status: TaskStatus, *, is_restored: bool = False, is_simulated: bool = False
+) -> TaskWait | None:
     """Return whom a task waits for, and the ways on; None if it has ended and is settled.
 
     Args:
         ledger: The ledger, or a local copy of it.
         status: The task's status.
         is_restored: Whether the caller's private folder shows that the ledger has gone back to a backup of this task.
+        is_simulated: Whether all organisations are the user's own, whose jobs need no consent on the ledger.
     """
     task, wait = status.task, next(iter(waits(status)), None)
     if wait is None or status.finished or status.ending:
@@ -110,7 +117,7 @@ def task_wait(ledger: FLLedger, status: TaskStatus, *, is_restored: bool = False
         return TaskWait(wait, lambda: [_end(task, f"end {name_of(task)}", _why_unselected(task))])
     if away := _away(ledger, status, wait):
         return TaskWait(away, lambda: [_without_away(ledger, status, away.organisations)])
-    if members := _unconsenting(ledger, status):
+    if not is_simulated and (members := _unconsenting(ledger, status)):
         return TaskWait(WithoutConsent("consent", members), partial(_consent_or_restart, ledger, task, members))
     return TaskWait(wait, partial(_optional_ways, ledger, status))
 
@@ -228,6 +235,8 @@ def continuation(
             known = MaskedTasks.begun(ledger, ending=task.id)
             partners = known.partners_to_sit_out(task, name, absent)
             restart = bool(known.exposed_by_next(task, name, remaining.difference(partners)))
+    if restart and task.adds_up:  # Its sums are compared as an analysis's are, whatever the model.
+        return _ask_again(ledger, task, name, absent, hint)
     prices = [hint, sitting_out_notice(name, partners) if partners and not restart else ""]
     if is_plain:
         prices.append(f"Masks need three trainers, so {WHO_READS_PLAIN}. `--with ORG` for `--plain` keeps them.")

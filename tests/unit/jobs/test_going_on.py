@@ -6,14 +6,18 @@ import threading
 from contextlib import nullcontext
 from importlib import import_module
 
+import numpy as np
 import pytest
 from click.testing import CliRunner
-from separate_jobs import fit, gone_in, separate_jobs
+from separate_jobs import NAMES, fit, gone_in, separate_jobs
 from waiting import wait_for
 
+import fabric_fl as fl
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs import signs_of_life
+from fabric_fl.jobs.watchers import wait_notices
+from fabric_fl.reporting.idle_tasks import idle_task
 from fabric_fl.reporting.nextstep import next_steps
 from fabric_fl.workspace.actions import continue_task
 from fl_chaincode.records import Consent
@@ -118,6 +122,51 @@ def test_todo_names_the_way_without_a_silent_member_and_blames_nobody_else(tmp_p
         (step,) = next_steps(jobs.ledger, "Org1MSP", quiet_s=lambda _: 10)
         assert (step.must, step.command) == (False, "fabric-fl task next t t-2 --without Org4MSP --restart")
         assert step.why.startswith("t waits for Org4MSP to train. That is only needed for a member that is gone")
+
+
+@pytest.mark.parametrize("guard", [True, False])
+def test_a_member_that_has_not_joined_may_be_at_work_only_if_it_must_train_first(tmp_path, guard):
+    with separate_jobs(tmp_path) as jobs:
+        jobs.create("t", guard=guard)
+
+        assert idle_task(jobs.ledger, jobs.ledger.status("t"), 100).is_certain is not guard
+        (step,) = (each for each in next_steps(jobs.ledger, "Org1MSP") if "Org4MSP" in each.who)
+        assert ("may still be at work" in step.why) is guard
+
+
+def test_a_simulated_task_that_needs_no_consent_is_not_said_to_wait_for_one(tmp_path, monkeypatch):
+    monkeypatch.setattr(wait_notices, "_SOON_S", 0)
+    with separate_jobs(tmp_path) as jobs:
+        for me in jobs.members.values():
+            me.creator.is_simulated = me._member.is_simulated = True
+        jobs.train("first")
+        monkeypatch.setattr(wait_notices, "_CHECK_S", 0)
+        jobs.train("plain", jobs.only(*NAMES[:3]), {"from": "first"}, masking=False)
+
+        assert jobs.said("consent") == []
+
+
+def test_no_restart_is_advised_for_a_task_with_equal_weights_which_cannot_have_one(tmp_path):
+    with separate_jobs(tmp_path) as jobs:
+        lose_the_last(jobs, max_examples=1).ledger.withdraw()
+
+        (step,) = next_steps(jobs.ledger, "Org1MSP")
+        assert (step.command, "three new members" in step.why) == ("fabric-fl task cancel t", True)
+
+
+def test_a_restart_before_the_first_model_keeps_an_array_that_the_earlier_task_has_not_trained(tmp_path):
+    def model():
+        return {"w": np.zeros(3), "scale": np.array([1.0, 10.0, 100.0])}
+
+    with separate_jobs(tmp_path) as jobs:
+        jobs.create("first", fl.weights_of(model()))
+        options = {"model": model, "fit": lambda model, job: model | fit(model, job)}
+        assert jobs.run("first", **dict.fromkeys(NAMES, options)) == {}
+        jobs.create("next", {"from": "first"}, trainers=NAMES[:3], accept="revealed-update")
+        continue_task(jobs.creator._member, "next", "again", restart=True)
+
+        w, scale = jobs.creator.model("again", 0).tensors.arrays()
+        assert (0 < np.abs(w).max() < 0.5, scale.tolist()) == (True, [1, 10, 100])
 
 
 def test_only_the_creators_accepted_task_next_ends_the_old_task(tmp_path):

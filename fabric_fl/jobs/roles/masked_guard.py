@@ -10,6 +10,7 @@ from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.consent_check import ConsentCheck
 from fabric_fl.learning import TrainResult
 from fabric_fl.ledger.weights import Weights
+from fabric_fl.reporting.ways_on import continuation
 from fabric_fl.rounds import masked_guard
 from fl_chaincode.records import Model, Reveal, Round, Task
 
@@ -56,10 +57,11 @@ class OwnGuard:
         for other, model in models:
             if any(sent != now for sent in self._sent_from(other, model)):
                 task = self._context.task.id
+                restart = continuation(self._context.ledger, self._context.task, restart=True)
                 self._consent.require_own(
                     f"everybody could work out your update, because {task} and {other.id} train from the same model, "
                     f"and the guard of {other.id if now is None else task} shortens it",
-                    f"With `fabric-fl task next {task} NAME --restart`, its creator needs nobody's consent.",
+                    "Without any consent, " + restart.sentence,
                 )
 
     def _models_elsewhere(self, digest: str) -> list[tuple[Task, Model]]:

@@ -12,7 +12,7 @@ from fabric_fl.learning import TrainResult
 from fabric_fl.ledger.weights import Weights
 from fabric_fl.reporting.ways_on import continuation
 from fabric_fl.rounds import masked_guard
-from fl_chaincode.records import Model, Reveal, Round, Task
+from fl_chaincode.records import ABORTED, Model, Reveal, Round, Task
 
 _Sent = tuple[Magnitudes, Shortening] | None
 """What decides an update's factor: its magnitudes and the verdict on it, or None if it is whole."""
@@ -86,11 +86,16 @@ class OwnGuard:
         return [(task, model) for task, model in found if model.digest == round_.base]
 
     def _sent_from(self, task: Task, model: Model) -> Iterator[_Sent]:
-        """Yield how this organisation has sent each update that it has trained from a model, also in aborted rounds."""
+        """Yield how this organisation has sent each update that it has trained from a model, also in aborted rounds.
+
+        If a round was aborted while it still took updates, no file has left its trainer.
+        """
         ledger, me = self._context.ledger.tolerant(), self._context.msp_id
         following = next(ledger.stored_models(task.id, [model.j + 1]), None)
         guard: MaskedGuard | None = None
         for number in range(model.round + 1, (following or ledger.head(task.id)).round + 1):
+            if (round_ := ledger.round(task.id, number)).status == ABORTED and not round_.set:
+                continue
             for reveal in ledger.records(Reveal, {"task": task.id, "round": number, "participant": me}):
                 guard = guard or masked_guard(task, model, Weights(ledger, task.id))
                 verdict = guard.verdict(me, reveal.magnitudes) if guard and reveal.magnitudes else None

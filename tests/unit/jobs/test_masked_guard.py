@@ -4,13 +4,14 @@ from collections import Counter
 
 import numpy as np
 import pytest
-from separate_jobs import averaged, change, fit, separate_jobs
+from separate_jobs import averaged, change, fit, gone_in, separate_jobs
 from waiting import wait_for
 
 import fabric_fl as fl
 from fabric_fl.aggregation import decode_masked
 from fabric_fl.audit import replay_task
 from fabric_fl.reporting.problems import read_problems
+from fabric_fl.workspace.actions import continue_task
 from fl_chaincode.records import Masking, Reveal
 
 FIRST = np.array([0.3, -0.2, 0.1])
@@ -155,6 +156,16 @@ def test_a_shortened_member_must_agree_to_another_sum_from_the_same_model(
     assert f"the guard of {'second' if first_guard is False else 'first'} shortens it" in error.message
     assert not list(jobs.ledger.records(Reveal, {"task": "second", "round": number, "participant": WEST}))
     assert jobs.run("second", West=lengthened(factor, [number]) | {"accept": "revealed-update"}) == {}
+
+
+def test_nobody_is_asked_about_a_shortened_update_whose_file_has_never_left(jobs):
+    jobs.create("t", MODEL, rounds=2)
+    jobs.start("t", West=lengthened(50, [2]), East={"fit": gone_in(2)})
+    wait_for(lambda: jobs.errors and len(jobs.ledger.status("t").submitted) == 3)
+    continue_task(jobs.creator._member, "t", "next")
+    jobs.stop()
+
+    assert jobs.run("next") == {}
 
 
 def test_nobody_is_asked_for_an_exact_repetition_a_continuation_or_another_first_model(jobs):

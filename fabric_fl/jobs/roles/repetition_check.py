@@ -50,7 +50,7 @@ class RepetitionCheck:
             )
             context.notify(Notice("FL-WARN-EXCLUDED-RECORDS", text))
 
-    def after_training(self, j: int, examples: int) -> None:
+    def before_sending(self, j: int, examples: int) -> None:
         """Store which records this job trains on, before it sends its first update, which is for model `j`.
 
         Raises:

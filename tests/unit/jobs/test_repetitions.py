@@ -7,6 +7,7 @@ from waiting import wait_for
 
 from fabric_fl.jobs.journal import Journal, is_restored
 from fabric_fl.reporting.nextstep import next_steps
+from fabric_fl.tasks.cancel import end_task
 from fabric_fl.workspace.actions import continue_task
 from fl_chaincode.records import Consent
 
@@ -42,6 +43,18 @@ def test_a_continuation_trains_on_all_records(jobs):
     first, grown = jobs.train("first"), with_more(jobs, 3)
 
     np.testing.assert_allclose(jobs.train("more", grown, {"from": "first"}), averaged(first, grown, [1] * 3), atol=1e-5)
+
+
+def test_a_task_that_was_cancelled_before_it_began_holds_back_no_record(jobs):
+    jobs.create("cancelled")
+    jobs.start("cancelled", jobs.only("East"))
+    wait_for(lambda: "Org3MSP" not in jobs.ledger.status("cancelled").absent)
+    jobs.stop()
+    jobs.ledger.cancel_task("cancelled")
+    assert end_task(jobs.ledger, "cancelled")
+    grown = with_more(jobs, 3)
+
+    np.testing.assert_allclose(jobs.train("t", grown), averaged(ZEROS["w"], grown), atol=1e-5)
 
 
 def test_a_member_whose_records_cannot_be_chosen_is_asked(jobs):

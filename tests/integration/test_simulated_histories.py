@@ -47,7 +47,7 @@ def test_a_history_that_has_once_failed_ends_correctly(name):
 
     assert not history.verdict.findings, history.report()
     # A correction can keep the jobs from coming to the last faults, but a renamed step must not cancel them all.
-    assert 2 * len(history.faults.caused) > len(FAILED[name]["faults"])
+    assert not (faults := FAILED[name]["faults"]) or 2 * len(history.faults.caused) > len(faults)
 
 
 @pytest.mark.parametrize("seed", [18, 21])

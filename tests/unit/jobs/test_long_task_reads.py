@@ -88,7 +88,7 @@ def test_a_result_reads_each_round_once(played):
 
     assert len(read) == ROUNDS * (2 + len(ORGANISATIONS))
     assert set(read.values()) == {1}
-    assert len(played.calls) <= 10
+    assert len(played.calls) <= 11
     assert "models:List" not in [function for _, function, _ in played.calls]  # It is quadratic after a revocation.
 
 

@@ -45,11 +45,22 @@ def network(tmp_path):
         yield started
 
 
-@pytest.mark.parametrize(
-    ("level", "fields"),
-    [(250_000, {}), (40, {}), (250_000, {"masking": True}), (1000, {"aggregation": {"rule": "none"}})],
-)
-def test_a_limit_that_swallows_the_updates_is_a_problem_whose_remedy_works(network, level, fields):
+LEVELS = [(250_000, {}), (40, {}), (250_000, {"masking": True})]
+
+
+@pytest.mark.parametrize(("level", "fields"), LEVELS)
+def test_without_a_schema_the_built_in_network_learns_a_target_of_any_level(network, level, fields):
+    network["North"].create_task("usual", LINE, rounds=4, **UNSCORED, **fields)
+
+    result = network.train("usual", prices(level))
+
+    assert not result.problems
+    assert result.model.predict(np.zeros((1, 2))).item() == pytest.approx(level, rel=0.01)
+
+
+@pytest.mark.parametrize(("level", "fields"), LEVELS)
+def test_a_norm_bound_that_swallows_the_updates_is_a_problem_whose_remedy_works(network, level, fields):
+    fields = fields | {"aggregation": {"rule": "norm-bound", "norm": 4}}
     network["North"].create_task("usual", LINE, rounds=4, **UNSCORED, **fields)
 
     problems = network.train("usual", prices(level)).problems
@@ -116,12 +127,14 @@ def test_a_stored_task_keeps_its_direction_and_still_matches_its_call(network, c
     assert any("assumes that a higher mse is better" in notice for notice in NOTICES)
 
 
-def test_a_guessed_direction_and_a_whole_target_are_warned_of(network):
-    task = network["North"].create_task("line", fl.weights_of(build), stop={"metric": "profit", "target": 1500})
+def test_an_unknown_metric_needs_its_direction_and_a_whole_target_counts_as_written(network):
+    create, stop = network["North"].create_task, {"metric": "profit", "target": 1500}
+    with pytest.raises(fl.FabricFLError, match="whether a lower or a higher profit is better: add the `direction`"):
+        create("line", fl.weights_of(build), stop=stop)
 
-    assert task.stop.direction == "max"
-    assert "assumes that a higher profit is better" in " ".join(NOTICES)
-    assert "for the number 1500 write 1500.0" in " ".join(NOTICES)
+    assert create("line", fl.weights_of(build), stop=stop | {"direction": "max"}).stop.target == 1500 * 10**6
+    assert create("next", {"from": "line"}).stop.direction == "max"
+    assert "is better" not in " ".join(NOTICES)
 
 
 def test_keras_names_for_training_give_the_same_task(network):

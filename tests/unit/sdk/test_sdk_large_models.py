@@ -244,7 +244,7 @@ def test_the_advice_removes_no_validator_and_counts_the_servers_state(network):
 
 @pytest.mark.parametrize(("fields", "horizon"), [({}, 5), ({"bits": 8}, 8), ({"server": {"step": "fedadam"}}, 3)])
 def test_the_default_horizon_counts_the_width_of_updates_and_the_servers_state(fields, horizon):
-    given = {"trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], "model": {"size": 320 * 10**6}}
+    given = {"trainers": ["Org1MSP", "Org2MSP", "Org3MSP"], "model": {"kind": "weights", "size": 320 * 10**6}}
 
     assert with_defaults(given | fields)["horizon_rounds"] == horizon  # A round leaves 1.92, 1.2 or 3.2 GB.
 

@@ -189,7 +189,7 @@ def test_the_guard_knows_whether_the_task_fixes_the_steps(north):
         ({}, {}, True),
         ({}, {"aggregation": {"rule": "norm-bound", "norm": 1}}, True),
         ({}, {"aggregation": {"rule": "median"}}, False),
-        ({}, {"masking": True}, False),
+        ({}, {"masking": True}, True),
         ({}, {"guard": False}, False),
         ({"guard": False}, {}, False),
         ({"guard": False}, {"guard": True}, True),

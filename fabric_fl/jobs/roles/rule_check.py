@@ -18,7 +18,7 @@ from hlf.gateway import GatewayError
 from hlf.osutil import scheduler
 
 _MOST_FAILURES = 3
-_LOOK_S = 2.0
+_SLOW_S, _LOOK_S = 150, 2
 
 
 class RuleCheck:
@@ -39,8 +39,8 @@ class RuleCheck:
         call = partial(copy_context().run, rule.applied_to, inputs, measured)
         _, outcome = scheduler.start_call(call, "own rule")
         outcome.add_done_callback(lambda _: has_returned.set())
-        if not has_returned.wait(task.patience_s / 2):
-            overdue = f"the own rule {rule.name} has not returned after {task.patience_s / 2:,.0f} s"
+        if not has_returned.wait(seconds := min(task.patience_s / 2, _SLOW_S)):
+            overdue = f"the own rule {rule.name} has not returned after {seconds:g} s"
             cancel = command_line("task", "cancel", task.id)
             self._notify(f"model {inputs.j}: {overdue}. Your job waits for it. If it hangs, end the task: `{cancel}`.")
             while not has_returned.wait(_LOOK_S):

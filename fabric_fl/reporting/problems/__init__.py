@@ -44,7 +44,7 @@ _FINDERS: tuple[Callable[[Evidence], Iterator[TaskProblem]], ...] = (
     worse_than_best,
     median_of_two,
 )
-_CAUSES = ("shortened", "overlong", "column-order", "harmful", "misfit")
+_CAUSES = ("guard-shortened", "overlong", "column-order", "harmful", "misfit")
 """Each of these explains why members prefer their own updates, and says more than that their data seem to differ."""
 
 

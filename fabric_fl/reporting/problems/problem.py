@@ -10,7 +10,7 @@ from fabric_fl.ledger.display_names import joined, named
 
 LedgerKind = Literal[
     "left-out",
-    "shortened",
+    "guard-shortened",
     "overlong",
     "many-examples",
     "column-order",
@@ -32,9 +32,9 @@ class TaskProblem:
     """Something that has gone wrong in a task. It prints as what was measured, followed by the next step.
 
     Attributes:
-        kind: `left-out`, `shortened`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`, `data-differ`,
-            `diverges`, `worse-than-best`, `median-of-two` or `scores-missing`. An organisation's own `Result` may also
-            have `replaced-weights`, `frozen-statistics`, `lost-state` or `undelivered`.
+        kind: `left-out`, `guard-shortened`, `overlong`, `many-examples`, `column-order`, `harmful`, `misfit`,
+            `data-differ`, `diverges`, `worse-than-best`, `median-of-two` or `scores-missing`. An organisation's own
+            `Result` may also have `shortened`, `replaced-weights`, `frozen-statistics`, `lost-state` or `undelivered`.
         members: The organisations concerned: their names in a `Result`, and otherwise their MSP IDs. Empty if the
             ledger does not show who has caused the problem.
         finding: Sentences that say what was measured.

@@ -56,8 +56,8 @@ def test_an_overlong_update_goes_in_shortened_and_its_member_is_named(jobs, tmp_
     assert_shortened(jobs, "t", number)
     assert jobs.weights("t", 3) == pytest.approx(averaged(jobs.weights("t", 2), jobs.tables), abs=1e-3)
     (problem,) = read_problems(jobs.ledger, "t")
-    assert (problem.kind, problem.members, problem.is_current) == ("shortened", (WEST,), False)
-    assert {notice.code for notice in jobs.said(f"West was shortened in round {number}")} == {"FL-WARN-SHORTENED"}
+    assert (problem.kind, problem.members, problem.is_current) == ("guard-shortened", (WEST,), False)
+    assert {notice.code for notice in jobs.said(f"West was shortened in round {number}")} == {"FL-WARN-GUARD-SHORTENED"}
     assert replay_task(jobs.ledger, jobs.creator._member.reader, "t", tmp_path / "replay").identical
 
 
@@ -84,7 +84,9 @@ def test_a_task_from_zeros_shortens_a_diverged_update_and_only_reports_a_long_on
 
     assert jobs.run("t", West=lengthened(factor)) == {}
 
-    assert [problem.kind for problem in read_problems(jobs.ledger, "t")] == [["overlong", "shortened"][is_shortened]]
+    assert [problem.kind for problem in read_problems(jobs.ledger, "t")] == [
+        ["overlong", "guard-shortened"][is_shortened]
+    ]
     if is_shortened:
         assert_shortened(jobs, "t", 1)
     else:

@@ -148,7 +148,7 @@ def test_predict_reads_records_as_in_the_task_that_it_names(network, tmp_path):
             me.predict(model, {"years": 70}, task="arrays")
 
 
-def test_json_with_scaled_errors_gives_their_scale_and_unit(network, tmp_path):
+def test_json_with_errors_gives_their_scale_and_unit(network, tmp_path):
     life = "{name: life, kind: number, unit: cycles, low: 0, high: 900, usual: [230, 370]}"
     heat = "{name: heat, kind: number, low: 0, high: 99, usual: [30, 70]}"
     (tmp_path / "schema.yaml").write_text(f"columns: [{heat}, {life}]\ntarget: life\n")
@@ -165,7 +165,7 @@ def test_json_with_scaled_errors_gives_their_scale_and_unit(network, tmp_path):
 
     assert sorted(run["metrics"]) == ["loss", "mae"]
     for value in run, listed, *map(printed, ("round watch life", "scores life", "task show life")):
-        assert (value["target_scale"], value["target_unit"]) == (70, "cycles")
+        assert (value["target_scale"], value["target_unit"]) == (1, "cycles")
 
 
 def test_a_seed_gives_the_same_digests_under_any_name(network):

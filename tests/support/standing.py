@@ -59,9 +59,9 @@ def creating(profile: str, name: str, hidden: int = 4, **fields: object) -> str:
     return f"python -c {shlex.quote(program)}"
 
 
-def create(profile: Path, name: str, **fields: object) -> None:
+def create(profile: Path, name: str, *, first_model: int = 1, **fields: object) -> None:
     with fabric_fl.connect(profile) as me:
-        me.create_task(name, describe_mlp([2, 4, 1], seed=1), **_FIELDS | fields)
+        me.create_task(name, describe_mlp([2, 4, 1], seed=first_model), **_FIELDS | fields)
 
 
 def get(port: int, path: str, host: str = "127.0.0.1", **headers: str) -> tuple[int, str]:

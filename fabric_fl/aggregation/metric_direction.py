@@ -26,6 +26,11 @@ _WORD_BORDER = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|[^A-
 _VARIANT = re.compile(r"(_(score|macro|micro|weighted|samples|ovr|ovo|[0-9]+))+$")
 
 
+def is_proportion(metric: str) -> bool:
+    """Return whether this is a built-in metric of a classifier, such as `recall.2`, and so between 0 and 1."""
+    return metric.partition(".")[0] in ("accuracy", "auc", "f1", "precision", "recall")
+
+
 def direction_of(metric: str) -> Direction | None:
     """Return "min" or "max" for names such as `val_mse`, `f1_macro` or `MeanAbsoluteError`; None for an unknown one.
 

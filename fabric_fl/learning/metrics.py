@@ -67,11 +67,6 @@ def is_known(loss: str, name: str) -> bool:
     )
 
 
-def is_proportion(name: str) -> bool:
-    """Return whether this is the name of a classifier's metric, such as `accuracy`, which is between 0 and 1."""
-    return name != "loss" and is_known("binary_crossentropy", name)
-
-
 def _metric_names_for_loss(loss: str) -> tuple[str, ...]:
     return ("accuracy", *_CLASS_METRICS) if "crossentropy" in loss else _REGRESSION_METRICS
 

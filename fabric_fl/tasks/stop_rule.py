@@ -6,8 +6,7 @@ from collections.abc import Mapping
 from decimal import Decimal
 from typing import Any
 
-from fabric_fl.aggregation.metric_direction import direction_of
-from fabric_fl.learning.metrics import is_proportion
+from fabric_fl.aggregation.metric_direction import direction_of, is_proportion
 from fabric_fl.reporting.target_scale import SCALED_METRICS, target_scale
 from fl_chaincode.canonical import MAX_INTEGER
 from fl_chaincode.records import Task

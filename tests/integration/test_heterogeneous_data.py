@@ -198,9 +198,9 @@ def test_an_unchanged_model_unsupported_algorithm_or_negative_loss_sends_no_upda
     assert not network["North"].ledger.updates(name, 1)
 
 
-def test_a_task_that_stops_because_nothing_was_measured_says_so(network, caplog):
-    create(network, "unmeasured", rounds=12, stop={"patience": 2})
+def test_a_task_whose_stop_rule_nobody_measures_runs_all_rounds_and_says_so(network, caplog):
+    create(network, "unmeasured", rounds=5, stop={"patience": 2})
 
-    assert network.train("unmeasured", DATA).number < 12
+    assert network.train("unmeasured", DATA).number == 5
     assert "your organisation has no holdout" in caplog.text
-    assert "because no validator measured its loss" in caplog.text
+    assert "no validator measured the loss of its stop rule" in caplog.text

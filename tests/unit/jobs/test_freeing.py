@@ -38,6 +38,7 @@ from hlf.profile import ParticipantFile
 ROUNDS = 4
 FIELDS = {"k": 3, "min_updates": 3, "budget": 0, "patience_s": 60, "horizon_rounds": 100}
 DIVERGING = {"optimizer": "sgd", "learning_rate": "40", "epochs": 1, "batch_size": 8}
+CLIPPING = {"f": 24, "bound": 2**30 - 1}  # A bound below the usual one clips, where that would stop the job.
 DAY = 86_400
 ALL_FREED = (
     "Rounds 1 to 4 could not be recomputed, because Org1MSP, Org2MSP and Org3MSP freed the files after the task's end."
@@ -49,7 +50,7 @@ LOST = "could not be recomputed, because files are missing or cannot be read."
 def finished(tmp_path_factory, worker):
     """Three organisations after a task whose best model is not its last."""
     consortium = Consortium(tmp_path_factory.mktemp("finished"), worker=worker)
-    consortium.create_task(**FIELDS, rounds=ROUNDS, training=DIVERGING)
+    consortium.create_task(**FIELDS, rounds=ROUNDS, training=DIVERGING, quantisation=CLIPPING)
     consortium.run()
     return consortium
 

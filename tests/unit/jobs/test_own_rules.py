@@ -487,7 +487,7 @@ def test_a_masked_task_says_once_that_it_keeps_a_clients_first_weight(network, c
     with caplog.at_level(logging.WARNING):
         network.train("t", client={name: Client(later if name == "East" else 10) for name in DATA})
 
-    assert caplog.text.count("Org3MSP now returns") == count
+    assert caplog.text.count("Your organisation now has 82 examples") == count
 
 
 @pytest.mark.parametrize("is_cancelled", [False, True])

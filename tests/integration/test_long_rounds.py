@@ -53,7 +53,7 @@ def network():
     tasks = {
         "plain": {"rounds": 2, "budget": 600},
         "sealed": {"rounds": 1, "sending": "sealed"},
-        "masked": {"rounds": 1, "masking": {"groups": 1}},
+        "masked": {"rounds": 1, "masking": {"groups": 1}, "guard": False},  # With it, jobs train before they join.
         "deadline": {"rounds": 1, "patience_s": seconds},
         "off": {"rounds": 1, "budget": 300},
     }

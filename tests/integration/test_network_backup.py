@@ -17,7 +17,8 @@ from standing import pids, run
 from fabric_fl import network
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
-from fabric_fl.jobs.journal import Journal, MaskingEntry, is_restored
+from fabric_fl.jobs.journal import Journal, MaskingEntry
+from fabric_fl.jobs.restore_mark import is_restored
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
 from fabric_fl.network.site.programs import ServiceSettings

@@ -5,7 +5,8 @@ import pytest
 from separate_jobs import NAMES, ZEROS, averaged, change, gone_in, separate_jobs, table
 from waiting import wait_for
 
-from fabric_fl.jobs.journal import Journal, is_restored
+from fabric_fl.jobs.journal import Journal
+from fabric_fl.jobs.restore_mark import is_restored
 from fabric_fl.reporting.nextstep import next_steps
 from fabric_fl.tasks.cancel import end_task
 from fabric_fl.workspace.actions import continue_task

@@ -22,7 +22,7 @@ LedgerKind = Literal[
     "median-of-two",
     "scores-missing",
 ]
-Kind = LedgerKind | Literal["replaced-weights", "frozen-statistics", "lost-state", "undelivered"]
+Kind = LedgerKind | Literal["replaced-weights", "frozen-statistics", "shortened", "lost-state", "undelivered"]
 KINDS: tuple[LedgerKind, ...] = get_args(LedgerKind)
 """The kinds that the ledger shows."""
 

@@ -127,11 +127,11 @@ def test_a_member_is_told_what_16_bits_clipped_and_the_range_then_grows(network)
 
 
 @pytest.mark.parametrize(("variance", "count"), [(0.02, 0), (50, 1)])
-def test_a_member_is_told_once_if_a_variance_drowns_its_neighbour_in_8_bits(network, variance, count):
+def test_a_member_is_told_once_if_an_array_drowns_its_neighbour_in_8_bits(network, variance, count):
     def fit(model, _job):
-        return {"running_var": model["running_var"] + variance, "head": model["head"] + np.linspace(0.01, 0.02, 20)}
+        return {"spread": model["spread"] + variance, "head": model["head"] + np.linspace(0.01, 0.02, 20)}
 
-    task, model = f"drowned-{count}", {"running_var": np.ones(10, np.float32), "head": np.zeros(20, np.float32)}
+    task, model = f"drowned-{count}", {"spread": np.ones(10, np.float32), "head": np.zeros(20, np.float32)}
     network["North"].create_task(task, weights_of(model), rounds=2, bits=8, trainers=["North"], **UNSCORED)
 
     network["North"].train(task, np.zeros(20), model=model, fit=fit)

@@ -147,7 +147,7 @@ class UpdatePass:
         if q.dtype == np.int64:
             return combined(rule.weights(self.num_examples), q)
         total = self._totals[buffer, : q.shape[1]]
-        self._adders[buffer].add(q, rule.weights(self.num_examples), total, self._largest[buffer])
+        self._adders[buffer].add(q.view(np.int32), rule.weights(self.num_examples), total, self._largest[buffer])
         return total
 
     def run(self, *steps: Step) -> dict[str, str]:

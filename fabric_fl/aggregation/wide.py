@@ -84,7 +84,8 @@ class WideTensors:
         """
         if not self.places:
             return None
-        return fixed_point(self._emptied(delta, are_wide=False), limit * WIDE_FACTOR, scale, dtype=np.int64)
+        values = fixed_point(self._emptied(delta, are_wide=False), limit * WIDE_FACTOR, scale, dtype=np.int64)
+        return values.astype(np.int64, copy=False)
 
     def merged(self, others: Tensors, values: Int64 | None) -> Tensors:
         """Return an update's integers in the model's layout, given its two parts. With wide values, all are int64."""

@@ -44,6 +44,13 @@ def network():
         yield started
 
 
+@pytest.fixture
+def network_for(network, masked):
+    """A masked task has a separate network, because later tasks of fewer members would reveal updates from its sums."""
+    with fl.local_network(NAMES, tokens=1000) if masked else contextlib.nullcontext(network) as started:
+        yield started
+
+
 @pytest.fixture(autouse=True)
 def in_a_folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
@@ -70,8 +77,10 @@ def process(folder, *arguments, program=MAIN):
     ],
     ids=["plain", "masked-classic"],
 )
-def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_holds(network, tmp_path, masked, written):
-    task = f"killed-{next(NUMBERS)}"
+def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_holds(
+    network_for, tmp_path, masked, written
+):
+    network, task = network_for, f"killed-{next(NUMBERS)}"
     apps = {name: write_app(tmp_path / name / "app", "FedAdam", **written) for name in NAMES}
     (tmp_path / "South" / "other").touch()
 
@@ -113,9 +122,9 @@ STOPPING = """
 
 
 @pytest.mark.parametrize("masked", [[], pytest.param(["--masked"], marks=pytest.mark.release)], ids=["plain", "masked"])
-def test_the_others_learn_of_a_member_that_stops_early_and_each_committed_round_is_paid(network, tmp_path, masked):
+def test_the_others_learn_of_a_member_that_stops_early_and_each_committed_round_is_paid(network_for, tmp_path, masked):
     """Without masks, two go on until the second has stopped, too. With masks, the creator does what its job says."""
-    task = f"early-{next(NUMBERS)}"
+    network, task = network_for, f"early-{next(NUMBERS)}"
     changes = [
         ("\n    def configure_train(self, server_round, arrays, config, grid):\n", STOPPING),
         ("        np.save(f", "        if replies:\n            np.save(f"),

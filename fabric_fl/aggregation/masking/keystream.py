@@ -71,7 +71,7 @@ class PairMask:
         threads = min(pipeline.cores(), -(-values.size // BLOCK))
         pipeline.run([Step(work, ordered=False)], threads, threads)
 
-    def added_to(self, wide: Values | None) -> Values | None:
+    def added_to(self, wide: npt.NDArray[np.int64] | None) -> npt.NDArray[np.int64] | None:
         """Return a copy of an update's wide values with the mask added; None if it has none."""
         if wide is None:
             return None

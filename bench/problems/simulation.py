@@ -22,7 +22,18 @@ from fabric_fl.scoring.own_update import own_advantage
 from fabric_fl.scoring.rounding import rounded_metrics
 from fl_chaincode.incentives import settlement
 from fl_chaincode.incentives.standing_rule import CumulativeScores
-from fl_chaincode.records import MASKING, RUNNING, Masking, MaskingSpec, Merit, Model, Opening, Settlement, Task
+from fl_chaincode.records import (
+    MASKING,
+    RUNNING,
+    ColumnOrder,
+    Masking,
+    MaskingSpec,
+    Merit,
+    Model,
+    Opening,
+    Settlement,
+    Task,
+)
 from fl_chaincode.training import selection
 from fl_chaincode.training.elections import Electorate
 
@@ -144,7 +155,7 @@ class _Ledger:
     def records(self, kind: type, _where: object) -> Iterable[Merit | Masking]:
         if kind is Merit:
             return self.totals.of(Merit, self._task.trainers).values()
-        joined = self._examples.items() if kind is Masking else ()
+        joined = self._examples.items() if kind is not ColumnOrder else ()
         return [Masking(self._task.id, member, "", count) for member, count in joined]
 
     def head(self, _task: str) -> SimpleNamespace:

@@ -314,8 +314,14 @@ def test_a_frozen_normalisation_a_constant_buffer_and_an_unused_layer_are_allowe
 
     update = task.update((X, Y), model=net, fit=fit).delta
     assert [name for name, array in zip(task.names, update.arrays(), strict=True) if not array.any()] == ["1.positions"]
+    task.update((X, Y), model=net, fit=lambda net, job: fit(net.train(), job))  # The frozen layer does not follow.
+
+    def forcing(net, job):
+        net[0].training = True
+        fit(net, job)
+
     with pytest.raises(TrainerError, match="layer 0 is in training mode"):
-        task.update((X, Y), model=net, fit=lambda net, job: fit(net.train(), job))
+        task.update((X, Y), model=net, fit=forcing)
 
 
 def test_schedules_and_closures_work_and_a_penalty_in_the_loss_is_reported(tmp_path, caplog):

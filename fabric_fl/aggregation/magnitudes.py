@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import numpy as np
 
+from fabric_fl.aggregation.errors import NotFiniteError
 from fabric_fl.aggregation.guard import Length, judge
 from fabric_fl.aggregation.tensors import Tensors
 from fabric_fl.aggregation.wide import WideTensors
@@ -103,6 +104,8 @@ class MeasuredUpdate:
         limit, is_wide, clipped = quantisation.bound / unit, False, {}
         for place, (name, array) in enumerate(delta.items()):
             largest, most = max(array.max(initial=0), -array.min(initial=0)), limit * factors.get(place, 1)
+            if not math.isfinite(largest):
+                raise NotFiniteError(f"the update of {name} holds NaN or infinity")
             clipped[name] = np.clip(array, -most, most, dtype=delta.dtype) if largest > most else array
             is_wide |= bool(min(largest, most) > limit)
         self._delta = Tensors(clipped)

@@ -236,6 +236,8 @@ def continuation(
             partners = known.partners_to_sit_out(task, name, absent)
             restart = bool(known.exposed_by_next(task, name, remaining.difference(partners)))
     if restart and task.adds_up:  # Its sums are compared as an analysis's are, whatever the model.
+        if not absent:  # The same task would meet the same obstacle.
+            return _end(task, f"end {name_of(task)}", hint, "A new task needs other records or members, or consent.")
         return _ask_again(ledger, task, name, absent, hint)
     prices = [hint, sitting_out_notice(name, partners) if partners and not restart else ""]
     if is_plain:

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from functools import cached_property
-
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.consent_check import ConsentCheck
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
@@ -35,11 +33,12 @@ class RepetitionCheck:
         context, can = self._context, abilities(self._context.trainer)
         if can.training_digests is None or can.limit_training is None or (digests := can.training_digests()) is None:
             return
-        self._chosen = read = self._history.hashes_of(digests)
+        history = self._history()
+        self._chosen = read = history.hashes_of(digests)
         try:
-            choice = self._history.allowed(read)
+            choice = history.allowed(read)
         except DataError:
-            self._ask(", ".join(sorted({earlier.task for earlier in self._history.others()})))
+            self._ask(history.earlier_tasks())
             return
         if not choice.taken.all():
             can.limit_training(choice.taken)
@@ -54,13 +53,18 @@ class RepetitionCheck:
         """Store which records this job trains on, before it sends its first update, which is for model `j`.
 
         Raises:
-            ExposureError: They cannot be read, their number has changed slightly, and the organisation has not agreed.
+            ExposureError: They differ slightly from another task's, and the organisation has not agreed.
         """
         if self._has_noted:
             return
-        if self._chosen is None and j == 1 and (earlier := self._history.with_nearly(examples)):
-            self._ask(earlier)
-        self._history.note(int(examples) if self._chosen is None else self._chosen)
+        history = self._history()  # Another task may have begun while this job waited for the others to join.
+        if self._chosen is None:
+            if j == 1 and (earlier := history.with_nearly(examples)):
+                self._ask(earlier)
+            history.note(int(examples))
+        elif not history.note(self._chosen, compare=True):
+            self._ask(history.earlier_tasks())
+            history.note(self._chosen)
         self._has_noted = True
 
     def _ask(self, earlier: str) -> None:
@@ -72,9 +76,8 @@ class RepetitionCheck:
                 "Use the earlier records. Or " + continuation(context.ledger, context.task, restart=True).sentence,
             )
 
-    @cached_property
     def _history(self) -> RepeatedRecords:
-        """The history, for the tasks that may have trained from this task's first model."""
+        """Return the history, for the tasks that may have trained from this task's first model."""
         context = self._context
         task, ledger = context.task, context.ledger.tolerant()
         repeated = set()

@@ -17,6 +17,7 @@ from fabric_fl.learning.disclosure.cohort_difference import RecordChoice
 from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.learning.disclosure.history_store import TRAINING, PastAnalysis, task_of_file
 from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.learning.errors import DataError
 
 _COUNT = "<count>"
 """The only column of an entry whose records could not be read. Its one value is their number."""
@@ -59,11 +60,23 @@ class RepeatedRecords(DifferencingGuard):
                 return earlier.task
         return None
 
-    def note(self, records: RecordHashes | int) -> None:
-        """Store the records on which the task trains, or only their number."""
+    def earlier_tasks(self) -> str:
+        """Return the IDs of the repeated tasks that have an entry, separated by commas."""
+        return ", ".join(sorted({earlier.task for earlier in self.others()}))
+
+    def note(self, records: RecordHashes | int, *, compare: bool = False) -> bool:
+        """Store the records on which the task trains, or only their number; return whether they are stored.
+
+        With `compare`, they are stored only if all of them are still allowed.
+        """
         if isinstance(records, int):
             records = RecordHashes({_COUNT: np.array([records], np.uint64)}, np.zeros(1, np.uint64))
         content = np.sort(records.combined_hashes(list(records.columns))).tobytes()
         entry = f"{self._task}\n{hashlib.sha256(content).hexdigest()}"
         with self.locked():
-            self.begin(entry, self._task, records, DEFAULT_MIN_COUNT, compare=False)
+            try:
+                return self.begin(entry, self._task, records, DEFAULT_MIN_COUNT, compare=compare)
+            except DataError as error:
+                if error.code != "FL-DATA-EARLIER":
+                    raise
+                return False

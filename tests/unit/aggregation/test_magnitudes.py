@@ -6,6 +6,7 @@ import numpy as np
 import pytest
 
 from fabric_fl.aggregation import Tensors
+from fabric_fl.aggregation.errors import NotFiniteError
 from fabric_fl.aggregation.magnitudes import MaskedGuard, MeasuredUpdate, first_lengths
 from fl_chaincode.records import Lengths
 from fl_chaincode.specification import GuardSpec, QuantisationSpec
@@ -64,3 +65,9 @@ def test_a_task_from_zeros_shortens_only_an_update_with_a_value_beyond_the_ordin
     assert (within, beyond) == ((20, 20), (20, 20, 1))
     assert guard(spec).verdict("A", within) is None
     assert guard(spec).verdict("A", beyond).limit == (16, 16)
+
+
+@pytest.mark.parametrize("value", [np.nan, np.inf, -np.inf])
+def test_an_update_that_is_not_finite_is_neither_measured_nor_shortened(value):
+    with pytest.raises(NotFiniteError, match="w holds NaN or infinity"):
+        MeasuredUpdate(update([1, value]), GUARD, STEPS, None)

@@ -95,3 +95,21 @@ def test_after_a_restore_no_update_is_sent_and_the_next_task_does_not_show_a_new
     wait_for(lambda: not jobs.is_running())
     assert jobs.run("t-2", grown) == {}
     np.testing.assert_allclose(jobs.weights("t-2"), averaged(jobs.weights("t"), jobs.tables), atol=1e-5)
+
+
+def test_a_job_that_waited_for_the_others_finds_a_task_that_has_begun_meanwhile(jobs):
+    grown = with_more(jobs, 3)
+    jobs.create("slow")
+    jobs.start("slow", {"East": grown["East"]})
+    wait_for(lambda: "Org3MSP" not in jobs.ledger.status("slow").absent)
+    jobs.create("quick")
+    jobs.start("quick")
+    wait_for(lambda: jobs.ledger.status("quick").finished)
+
+    jobs.start("slow", jobs.only("North", "South"))
+    wait_for(lambda: jobs.errors or jobs.ledger.status("slow").finished)
+    jobs.stop()
+
+    assert {name: error.code for name, error in jobs.errors.items()} == {"East": "FL-MASK-SHOWN"}
+    assert jobs.run("slow", grown) == {}  # The next job trains without the three.
+    np.testing.assert_array_equal(jobs.weights("slow"), jobs.weights("quick"))

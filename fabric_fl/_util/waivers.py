@@ -27,6 +27,8 @@ ADAPTED_LAYER = "adapted-layer"
 """A task's first model has a Keras `Normalization` that was adapted to records."""
 SINGLE_RECORD = "single-record"
 """Beside an earlier analysis, a new one would reveal one person's values."""
+PLAIN_UPDATES = "plain-updates"
+"""Another organisation's task is not masked, so its members can read this organisation's updates."""
 _BY_NAME = (
     CLIPPED_UPDATE,
     TASK_CONFIG,
@@ -35,6 +37,7 @@ _BY_NAME = (
     READABLE_KEYS,
     ADAPTED_LAYER,
     SINGLE_RECORD,
+    PLAIN_UPDATES,
 )
 """The checks that `accept=True` does not waive."""
 

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import numpy.typing as npt
+
+LOADING = threading.Lock()
+"""Held while NumPy reads a file. It parses headers with `ast`, which can crash Python 3.11 in two threads at once."""
 
 
 def read_arrays(
@@ -27,7 +31,7 @@ def read_arrays(
             start = file.read(6)
             file.seek(0)
             if start.startswith(b"PK"):
-                with np.load(file, allow_pickle=False) as arrays:
+                with LOADING, np.load(file, allow_pickle=False) as arrays:
                     wanted = choose(arrays.files)
                     if set(wanted) <= set(arrays.files):
                         return [np.asarray(arrays[name]) for name in wanted]

@@ -21,6 +21,7 @@ from fabric_fl.learning.nested_arrays.convert import as_array
 from fabric_fl.learning.own_code.architecture import KIND, Architecture
 from fabric_fl.learning.own_code.roles import Part, Role
 from fl_chaincode.records import Task
+from fl_device.npz import LOADING
 
 
 class LocalArrays:
@@ -41,10 +42,11 @@ class LocalArrays:
     def stored(self, before: int | None = None) -> dict[int, Array]:
         """Return the arrays after the newest round, or after the newest one that trained a model below `before`."""
         newest = None if self._state is None else self._state.newest(before)
-        return {
-            int(without_index(name)): np.load(BytesIO(values.astype("<u2").tobytes()), allow_pickle=False)
-            for name, values in (() if newest is None else newest[1].items())
-        }
+        with LOADING:
+            return {
+                int(without_index(name)): np.load(BytesIO(values.astype("<u2").tobytes()), allow_pickle=False)
+                for name, values in (() if newest is None else newest[1].items())
+            }
 
     def initial(self, parts: Sequence[Part]) -> dict[int, Array]:
         """Return copies of a model's local arrays before `fit`, for `save`; none once any are stored."""

@@ -28,7 +28,7 @@ class UpdatesMaskedError(FabricFLError):
     """The single updates of a masked task were asked for, which nobody can read."""
 
     code = "FL-UPDATES-MASKED"
-    remedy = "To read single updates, create a task without `masking`."
+    remedy = "To read single updates, create a task with `masking=False`."
 
 
 @dataclass(frozen=True)

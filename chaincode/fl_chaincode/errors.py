@@ -52,7 +52,7 @@ HELP: Mapping[str, str] = MappingProxyType(
         "FL-TASK-ENDED": "A finished or cancelled task takes nothing more: create another one.",
         "FL-TASK-OUTSIDE": "Only the task's creator or one of its validators can do this; tasks:Status names them.",
         "FL-TASK-SPONSOR": "Only the task's creator can do this; tasks:Read names it.",
-        "FL-TASK-MASKING": "Correct the setting that the message names, or omit `masking` to send updates unmasked.",
+        "FL-TASK-MASKING": "Correct the setting that the message names, or send plain updates with `masking=False`.",
         "FL-TASK-MASKED": (
             "Join a masked task with masks:Join. Send masked or `sending: sealed` updates with updates:Publish."
         ),

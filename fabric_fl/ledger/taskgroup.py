@@ -12,12 +12,17 @@ These IDs are on stored ledgers and never change. No other module knows their en
 
 from __future__ import annotations
 
+import datetime
 import json
 from functools import cached_property
-from typing import Protocol, Self
+from typing import TYPE_CHECKING, Protocol, Self
 
 from fabric_fl.errors import FabricFLError
-from fl_chaincode.records import CANCELLED, RUNNING, Head, Task
+from fabric_fl.ledger.display_names import date_in_words
+from fl_chaincode.records import CANCELLED, RUNNING, WAITING, Head, Task
+
+if TYPE_CHECKING:
+    from fabric_fl.ledger.status import TaskStatus
 
 COUNTS, CURVES, BENEFIT = "counts", "survival", "worth"
 """The kinds of model of the auxiliary tasks: initial counts, survival curves and benefit."""
@@ -25,6 +30,8 @@ COLUMNS, EVALUATION = "column-statistics", "model-evaluation"
 """The kinds of the tasks that `Participant.column_statistics` and `evaluate_everywhere` create."""
 COUNTING = "counting"
 """The state of a question whose main task does not exist yet."""
+EXPIRED = "expired"
+"""The state of a question that not all organisations have joined by the last day of its plan."""
 
 _COUNTS_ENDINGS = {2: "-data-2", 1: "-data"}  # by version, the newest first
 _CURVES_ENDING, _BENEFIT_ENDING = "-curves", "-worth"
@@ -43,6 +50,10 @@ class Tasks(Protocol):
 
     def head(self, task: str, /) -> Head:
         """Return the ledger's record of a task's progress, which has its status and its newest model."""
+        ...
+
+    def status(self, task: str, /) -> TaskStatus:
+        """Return a task's present round, and who has yet to join."""
         ...
 
     def withdrawal(self, task: Task, /) -> str:
@@ -115,7 +126,7 @@ class Question:
 
     @cached_property
     def state(self) -> str:
-        """The main task's status: `running`, `finished`, `cancelled` or `counting`.
+        """The main task's status: `running`, `finished`, `cancelled`, `expired` or `counting`.
 
         `counting` means that the main task is still to be created, after a preliminary task that counts the
         organisations' records. If that preliminary task is cancelled or withdrawn, the status is `cancelled`.
@@ -124,6 +135,8 @@ class Question:
             LedgerRefused: Neither the main task nor the preliminary task is on the ledger.
         """
         head = self._ledger.head(self.current.id)
+        if head.status == RUNNING and passed_last_day(self.current) and has_expired(self._ledger.status(head.task)):
+            return EXPIRED
         if self.task is not None:
             return head.status
         # `head.j` is 1 or more once the counts are committed, after which the creator can still create the main task.
@@ -139,8 +152,8 @@ class Question:
     def has_ended(self) -> bool:
         """Whether nothing is left to run: neither the main task, nor the tasks that prepare it or follow it up.
 
-        This includes a main task that will never be created because its preliminary task was cancelled or withdrawn. It
-        is False if neither of the two is on the ledger.
+        This includes a main task that will never be created because its preliminary task was cancelled, was withdrawn
+        or has expired. It is False if neither of the two is on the ledger.
         """
         if not self.exists or self.state in (COUNTING, RUNNING):
             return False
@@ -215,13 +228,45 @@ def _plans_curves(data: str | None) -> bool:
         return False
 
 
+def passed_last_day(task: Task) -> str:
+    """Return the last day for joining a task, as 2026-01-31, if its plan has one and that is over; otherwise "".
+
+    The day binds only a question's first task: joining that agrees to those that follow, and to repetitions.
+    """
+    try:
+        fields = json.loads(task.data) if task.data and '"until"' in task.data else {}
+        until = fields["plan"]["until"]
+    except (ValueError, LookupError, TypeError, RecursionError):  # another member wrote this text
+        return ""
+    is_first = not (follows_result(task) or task.series or counted_task(str(fields.get("counted"))) == task.id)
+    somewhere = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=12)  # It ends in every time zone.
+    return str(until) if is_first and somewhere.date().isoformat() > str(until) else ""
+
+
+def has_expired(status: TaskStatus) -> bool:
+    """Return whether a task can never begin, because its last day for joining has passed without some trainers."""
+    is_waiting = status.round.status == WAITING and not status.finished
+    return is_waiting and bool(status.absent) and bool(passed_last_day(status.task))
+
+
+def expiry_error(task: Task) -> FabricFLError:
+    """Return the error for a task whose last day for joining has passed."""
+    return FabricFLError(
+        f"{name_of(task)} was to begin by {date_in_words(passed_last_day(task))}, and not all had joined by then",
+        code="FL-PLAN-LAPSED",
+        remedy="Its creator can ask the question again, with a later last day.",
+    )
+
+
 def require_not_ended(ledger: Tasks, counting: Task) -> None:
     """Raise an error if the preliminary task `counting`, which counts records, will never lead to its main task.
 
     Raises:
-        FabricFLError: The preliminary task was cancelled, or its creator withdrew it (FL-TASK-ENDED).
+        FabricFLError: The preliminary task was cancelled or withdrawn (FL-TASK-ENDED), or has expired (FL-PLAN-LAPSED).
     """
     question = Question.of(ledger, counting)
+    if question.task is None and question.state == EXPIRED:
+        raise expiry_error(counting)
     if question.task is None and question.state == CANCELLED:
         raise FabricFLError(
             f"{question.name} was withdrawn: “{question.withdrawal}”"

@@ -57,8 +57,6 @@ class Jobs:
         self.creator = next(iter(self.members.values()))
         self.ledger, self._stop, self._threads = self.creator.ledger, threading.Event(), []
         self.tables = {name: table(seed) for seed, name in enumerate(self.members)}
-        for me in self.members.values():
-            me.creator.is_simulated = me._member.is_simulated = False
 
     def create(self, task, model=None, **fields):
         return self.creator.create_task(task, model or fl.weights_of(ZEROS), **{"rounds": 1, "masking": True} | fields)
@@ -117,7 +115,7 @@ class Jobs:
 def separate_jobs(folder, names=NAMES, **options):
     """Yield `Jobs`, and stop them afterwards."""
     notices = []
-    with network_in_memory(folder, notices, names=names, **options) as network:
+    with network_in_memory(folder, notices, names=names, is_simulated=False, **options) as network:
         jobs = Jobs(network, notices)
         try:
             yield jobs

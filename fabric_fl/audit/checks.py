@@ -281,12 +281,18 @@ def _check_settlement(records: RoundRecords, held: Settlement, openings: Mapping
             yield Finding("scores", organisation, "is counted as a scorer and has not attested this result")
     # Scores that were published after the settlement did not count.
     counted = {organisation: openings[organisation] for organisation in held.scorers if organisation in openings}
-    evidence = settlement.Evidence(records.model, counted, unopened=(), all_attested=True)
+    # An included validator that is no scorer must have attested without scores, and the records do not show when.
+    unscoring = {each.organisation for each, _ in records.attested if each.score_commitment is None} & agreeing
+    excused = {*counted, *unscoring.difference(held.lacking or ())}
+    unattested = tuple(each for each in records.round.validators if each not in excused)
+    evidence = settlement.Evidence(records.model, counted, unopened=(), all_attested=True, unattested=unattested)
     conclusion = settlement.compute_settlement(records.task, records.round, evidence, records.cumulative_scores)
     for organisation, was, expected in _differing_entries(held.scores, conclusion.scores):
         yield Finding("medians", organisation, f"its score is {was}; the median of the opened ones is {expected}")
     for organisation, was, expected in _differing_entries(held.grades or {}, conclusion.grades or {}):
         yield Finding("standings", organisation, f"its grade is {was}; by its scores so far it is {expected}")
+    for organisation in sorted(set(held.lacking or ()).symmetric_difference(conclusion.lacking or ())):
+        yield Finding("scores", organisation, "the settlement is wrong about whether its scores were missing")
     if held.gain != conclusion.gain:
         yield Finding("standings", None, f"the round gained {held.gain}; by the opened scores it is {conclusion.gain}")
     for name, was, expected in _differing_entries(held.metrics, conclusion.metrics):

@@ -12,7 +12,7 @@ from typing import Any
 
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.incentives import merit_rule, rewards
-from fl_chaincode.incentives.settlement import checking_share, complete_openings, member_grades, scored_units
+from fl_chaincode.incentives.settlement import checkers, checking_share, counted_openings, member_grades, scored_units
 from fl_chaincode.incentives.standing_rule import CumulativeScores, Units, assess, grade
 from fl_chaincode.records import Merit, Model, Opening, Round, Settlement, Standing, Task
 
@@ -119,16 +119,16 @@ def _round_payment(
     cumulative: CumulativeScores,
 ) -> RoundPay:
     """Recompute the tokens that an organisation was paid in one round, with all intermediate values."""
-    units = scored_units(model.included, round_.groups)
+    units = scored_units(task, model.included)
+    paid = checkers(task, model, openings)
     own = next((unit for unit, members in units.items() if msp_id in members), None)
     if task.scoring.is_cumulative:
-        openings = complete_openings(task, units, openings)
+        openings = counted_openings(task, settlement, units, openings)
     checking = checking_share(task, settlement.share)
-    checkers = tuple(validator for validator in model.attested_by if validator in openings)
     pay = RoundPay(
         settlement=settlement,
         validators=len(round_.validators),
-        checkers=checkers,
+        checkers=paid,
         marks=_scores_from_others(units, own, {scorer: opening.scores for scorer, opening in openings.items()}),
         mark=0,
         average=0,
@@ -137,7 +137,7 @@ def _round_payment(
         standing=None,
         grades={},
         checking=checking,
-        checked=checking // len(round_.validators) if msp_id in checkers else 0,
+        checked=checking // len(round_.validators) if msp_id in paid else 0,
         training=settlement.share - checking,
         trained=0,
     )

@@ -82,6 +82,6 @@ def _for_training(task: Task, settlement: Settlement, included: tuple[str, ...])
     checking = checking_share(task, settlement.share)
     if not checking or settlement.grades is None:
         return settlement.payments
-    units = scored_units(included, None if task.masking is None else task.groups)
+    units = scored_units(task, included)
     grades = member_grades(units, settlement.grades, included)
     return rewards.payments(settlement.share - checking, grades, task.scoring.cap_percent)

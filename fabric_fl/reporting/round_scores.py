@@ -8,13 +8,14 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from fabric_fl.reporting.masking_notice import scored_groups
+from fl_chaincode.incentives.settlement import eligible_scorers
 from fl_chaincode.incentives.standing_rule import MIN_SCORERS
 from fl_chaincode.records import Settlement, Task
 
 
 @dataclass(frozen=True)
 class RoundScore:
-    """How the validators rated one organisation in one round. With secure aggregation, the values are its group's.
+    """How the validators rated one organisation in one round. If groups are scored, the values are its group's.
 
     Attributes:
         mark: The score of its update, in millionths; None if too few other validators scored the update.
@@ -30,15 +31,16 @@ def scores_of_round(task: Task, settlement: Settlement) -> dict[str, RoundScore]
     """Return the score of each organisation's update in one round, with its contribution so far, by MSP ID.
 
     `settlement` is the ledger's record of the round's scores and payments. Only scoring rules that accumulate scores
-    over rounds record a contribution. With secure aggregation, each member gets the values of its group.
+    over rounds record a contribution. If groups are scored, each member gets the values of its group.
     """
     if settlement.grades is None:  # The scoring rule does not accumulate scores.
         return {msp_id: RoundScore(score) for msp_id, score in settlement.scores.items()}
     scores: dict[str, RoundScore] = {}
+    scorers = set(eligible_scorers(task, settlement, settlement.scores))
     for group in scored_groups(task):
         first = group[0]  # The ledger stores a group's values under its first member's MSP ID.
         if first in settlement.scores:
-            heard = len(set(settlement.scorers) - set(group)) >= MIN_SCORERS
+            heard = len(scorers - set(group)) >= MIN_SCORERS
             earned = RoundScore(settlement.scores[first] if heard else None, settlement.grades.get(first))
             scores |= dict.fromkeys(group, earned)
     return scores

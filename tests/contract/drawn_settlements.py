@@ -84,13 +84,15 @@ class DrawnTask(Scenario):
         scoring = {"rule": rule, "cap_percent": random.choice((100, 130, 200, 1000))}
         if rule != "leave-one-out":
             scoring["checking_percent"] = random.choice((0, 10, 25, 25, 33, 100))
+        if rule == "merit" and groups and random.random() < 0.7:
+            scoring["exchange"] = 1
         settings = {"trainers": everybody, "validators": validators, "q": len(validators) // 2 + 1, "scoring": scoring}
         settings |= {"rounds": random.randint(2, 5), "budget": random.choice((17, 1000, 7919, 10**9 + 7))}
         if groups:
             return settings | {
                 "k": len(everybody),
                 "min_updates": len(everybody) // groups,
-                "masking": {"groups": groups},
+                "masking": {"groups": groups, "v": 2},
             }
         return settings | {"k": random.randint(3, len(everybody)), "min_updates": 2, "sending": "sealed"}
 
@@ -106,6 +108,7 @@ class DrawnTask(Scenario):
         mishaps = {who: random.choice(MISHAPS) for who in validators if random.random() < 0.4}
         for who in [who for who in mishaps if mishaps[who] in MISHAPS[:4]][len(validators) - q :]:
             del mishaps[who]  # A quorum must attest in time.
+        units = [[trainer] for trainer in included] if "exchange" in self.task["scoring"] else units
         openings = {who: self._opening(who, number, units, mishaps.get(who)) for who in validators}
         for who in validators:
             if mishaps.get(who) not in ("late", "silent"):

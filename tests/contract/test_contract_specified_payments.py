@@ -16,7 +16,7 @@ from fl_chaincode.canonical import H
 
 PAGE = (Path(__file__).parents[2] / "docs/specification/protocol.md").read_text()
 SECTION = PAGE.partition("\n## Scores and pay\n")[2].partition("\n## ")[0]
-SEEDS = range(times(45, 1500))
+SEEDS = range(times(75, 1500))
 
 
 @cache
@@ -60,14 +60,19 @@ def test_the_pages_programs_give_every_settlement():
         ("len(included) > 1", "True"),
         ('model["result"], proof)', 'a["result"], proof)'),
         ('model["result"], proof)', 'model["result"], a["proof"])'),
-        ("        opened[v] = opening", '        opened |= {v: opening} if v in model["attested_by"] else {}'),
+        ("for v in agreeing if v in openings", 'for v in model["attested_by"] if v in openings'),
+        (" and not exchange", ""),
+        ("list(opened) if exchange else scorers", "scorers"),
+        ("owing if set(owing) <= set(scorers) else []", "[v for v in owing if v in scorers]"),
+        ("v not in agreeing or ", "v in agreeing and "),
+        (' if v in model["included"]]', "]"),
         ('for v in model["attested_by"]:', "for v in opened:"),
-        ("    if v in scorers:", "    if v in opened:"),
+        ("    if v in checkers:", "    if v in opened:"),
         ("for v in opened if v != trainer", "for v in scorers if v != trainer"),
         ("10**12)", "10**15)"),
         (" and v not in small", ""),
         ("min(part[trainer], cap)", "part[trainer]"),
-        ('len(round_["validators"])', "len(scorers)"),
+        ('len(round_["validators"])', "len(checkers)"),
     ],
 )
 def test_the_drawn_tasks_expose_a_wrong_line(right, wrong):

@@ -7,7 +7,7 @@ Contributions build on the scores of earlier rounds, so these two rules settle r
 the unpaid rounds. Tokens not earned return to the creator (`sponsor`).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from fl_chaincode import lookup
@@ -33,7 +33,6 @@ from fl_chaincode.records import (
 )
 from fl_chaincode.state import KeyReader, Writer
 from fl_chaincode.training import early_stopping
-from fl_chaincode.training.mask_groups import Groups
 from fl_chaincode.training.quorum import current_attestations, is_proven
 
 
@@ -45,6 +44,7 @@ class Evidence:
     openings: Mapping[str, Opening]  # by validator; only of those that attested the committed result
     unopened: tuple[str, ...]  # agreeing validators whose committed scores are not revealed yet
     all_attested: bool  # whether all validators have attested
+    unattested: tuple[str, ...] = ()  # validators without an attestation of the committed result
 
 
 def settle(state: Writer, _caller: Caller, task_id: str, number: int) -> Settlement:
@@ -89,6 +89,7 @@ def gather_evidence(state: KeyReader, round_: Round) -> Evidence:
     attestations = current_attestations(round_, lookup.attestations(state, round_))
     agreeing = [attestation for attestation in attestations if agrees(attestation, model)]
     openings = lookup.openings(state, round_)
+    attested = frozenset(attestation.organisation for attestation in agreeing)
     return Evidence(
         model=model,
         openings={
@@ -102,6 +103,7 @@ def gather_evidence(state: KeyReader, round_: Round) -> Evidence:
             if attestation.score_commitment is not None and attestation.organisation not in openings
         ),
         all_attested=len(attestations) == len(round_.validators),
+        unattested=tuple(validator for validator in round_.validators if validator not in attested),
     )
 
 
@@ -162,18 +164,19 @@ def _by_contribution(
 ) -> Settlement:
     """Return `settlement` with its scores and payments filled in by the scoring rule ``merit`` or ``standing``.
 
-    Trainers are paid in proportion to their contributions to the task so far. A validator gets a fixed fee if its
-    attestation was counted in the commit and it scored every update. The round's scores are also added to `totals`.
+    Trainers are paid in proportion to their contributions to the task so far. Each of the `checkers` gets a fixed
+    fee. The round's scores are also added to `totals`.
     """
-    units = scored_units(evidence.model.included, round_.groups)
-    openings = complete_openings(task, units, evidence.openings)
+    units = scored_units(task, evidence.model.included)
+    if task.scoring.exchange:
+        settlement = replace(settlement, lacking=_lacking_scores(task, units, evidence) or None)
+    openings = counted_openings(task, settlement, units, evidence.openings)
     settlement = (_by_merit_rule if task.scoring.by_merit else _by_standing_rule)(units, openings, totals, settlement)
     checking = checking_share(task, settlement.share)
     earned = member_grades(units, settlement.grades or {}, evidence.model.included)
     payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
-    for checker in evidence.model.attested_by:  # An attestation after the commit could be a copy, so it earns nothing.
-        if checker in openings:
-            payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
+    for checker in checkers(task, evidence.model, evidence.openings):
+        payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
     return replace(settlement, payments={payee: payments[payee] for payee in sorted(payments) if payments[payee]})
 
 
@@ -195,7 +198,43 @@ def _by_standing_rule(
     return replace(settlement, scores=assessment.scores, gain=assessment.gain, grades=grades)
 
 
-def complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]) -> dict[str, Opening]:
+def _lacking_scores(task: Task, units: Units, evidence: Evidence) -> tuple[str, ...]:
+    """Return the included validators that have not attested, or have not opened the complete scores they owe."""
+    complete = _complete_openings(task, units, evidence.openings)
+    incomplete = (validator for validator in evidence.openings if validator not in complete)
+    return tuple(sorted(each for each in (*evidence.unattested, *evidence.unopened, *incomplete) if each in units))
+
+
+def eligible_scorers(task: Task, settlement: Settlement, units: Collection[str]) -> tuple[str, ...]:
+    """Return the validators whose scores of a round's `units` count, if they are complete.
+
+    With a score exchange, those of all included validators count, or none. Otherwise some members could choose their
+    scorers, by answering only each other.
+    """
+    if not task.scoring.exchange:
+        return settlement.scorers
+    return () if settlement.lacking else tuple(scorer for scorer in settlement.scorers if scorer in units)
+
+
+def counted_openings(
+    task: Task, settlement: Settlement, units: Units, openings: Mapping[str, Opening]
+) -> dict[str, Opening]:
+    """Return those of a round's `openings` whose scores count in its settlement, by validator."""
+    eligible = eligible_scorers(task, settlement, units)
+    return _complete_openings(task, units, {each: openings[each] for each in eligible if each in openings})
+
+
+def checkers(task: Task, model: Model, openings: Mapping[str, Opening]) -> tuple[str, ...]:
+    """Return the validators that earn the fee for checking a model, given the `openings` that came in time.
+
+    An attestation after the commit could be a copy, so it earns nothing. With a score exchange, the fee needs no
+    scores, because one trainer can withhold them from all.
+    """
+    paid = openings if task.scoring.exchange else _complete_openings(task, scored_units(task, model.included), openings)
+    return tuple(validator for validator in model.attested_by if validator in paid)
+
+
+def _complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]) -> dict[str, Opening]:
     """Return the revealed scores, by validator, of only those validators that scored every update or group in `units`.
 
     Under the scoring rule ``merit`` a validator must have given both scores, for helpfulness and for novelty.
@@ -231,20 +270,18 @@ def cumulative_keys(task: Task, round_: Round) -> list[str]:
     """Return the keys of the cumulative scores that a committed round's settlement changes."""
     if not task.scoring.is_cumulative:
         return []
-    return [
-        cumulative_record_type(task).key_of(task.id, unit)
-        for unit in scored_units(round_.included or (), round_.groups)
-    ]
+    return [cumulative_record_type(task).key_of(task.id, unit) for unit in scored_units(task, round_.included or ())]
 
 
-def scored_units(included: Sequence[str], groups: Groups | None) -> Units:
-    """Return the units that get a score in a round: single participants' updates, or groups if it is masked.
+def scored_units(task: Task, included: Sequence[str]) -> Units:
+    """Return the units that get a score if a model includes these trainers: single updates, or masking groups.
 
-    Masking hides all but each group's sum. A group is named after its first member; a sole group is not scored.
+    Without a score exchange, masking hides all but each group's sum. A group is named after its first member; a sole
+    group is not scored.
     """
-    if groups is None:
+    if task.masking is None or task.scoring.exchange:
         return {participant: (participant,) for participant in included}
-    present = [group for group in groups if all(participant in included for participant in group)]
+    present = [group for group in task.groups if all(participant in included for participant in group)]
     return {group[0]: group for group in present} if len(present) > 1 else {}
 
 

@@ -62,11 +62,11 @@ class MaskingKey:
         context = [purpose, task, number]
         suffix = [opened] if opened else []
         return {
-            other: self._derive_pair_secret(canonical.encode([*context, *sorted((me, other)), *suffix]), other, public)
+            other: self.pair_secret(canonical.encode([*context, *sorted((me, other)), *suffix]), other, public)
             for other, public in others.items()
         }
 
-    def _derive_pair_secret(self, info: bytes, other: str, public: str) -> bytes:
+    def pair_secret(self, info: bytes, other: str, public: str) -> bytes:
         """Derive a 32-byte secret shared with another member, by X25519 and HKDF with the context `info`."""
         if public not in self._shared:
             try:

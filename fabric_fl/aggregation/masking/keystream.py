@@ -7,7 +7,7 @@ Encrypting and adding release the interpreter's lock, so threads can share them.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
@@ -79,6 +79,17 @@ class PairMask:
         self.apply(masked)
         return masked
 
+    def remover(self) -> Callable[[Values], None]:
+        """Return a function that subtracts the mask in place from an update's slices, given from first to last."""
+        pairs = [*((secret, np.subtract) for secret in self.added), *((secret, np.add) for secret in self.subtracted)]
+        usual, wide = ([(_aes_ctr_encryptor(secret, at), undo) for secret, undo in pairs] for at in (0, _WIDE_START))
+
+        def remove(values: Values) -> None:
+            for cipher, undo in wide if values.dtype == np.int64 else usual:
+                undo(values, np.frombuffer(cipher.update(bytes(values.nbytes)), f"<i{values.itemsize}"), out=values)
+
+        return remove
+
     def apply_to_blocks(self, values: Values, starts: Iterable[int]) -> None:
         """Add the mask in place to the slices of `values` that begin at the offsets in `starts`.
 
@@ -106,5 +117,5 @@ def pair_mask(me: str, secrets: Mapping[str, bytes], size: int) -> UInt32:
     return mask.view(np.uint32)
 
 
-def _aes_ctr_encryptor(secret: bytes) -> CipherContext:
-    return Cipher(AES(secret), CTR(bytes(16))).encryptor()
+def _aes_ctr_encryptor(secret: bytes, counter: int = 0) -> CipherContext:
+    return Cipher(AES(secret), CTR(counter.to_bytes(16, "big"))).encryptor()

@@ -1,0 +1,43 @@
+"""When a masked task can score each member by a score exchange, and why one does not."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from fl_chaincode.records import Task
+
+FEWEST_PROBERS = 3
+"""The trainers that must validate, because each update needs two scorers besides its sender."""
+WEIGHTS_PER_ROUND = 25
+"""The weights that a model must have for each round. Dishonest probes then read at most about a quarter of them."""
+
+
+def obstacle_to_exchange(spec: Mapping[str, Any], weights: int) -> str:
+    """Return why a task with these fields and this number of weights must make no score exchange; "" if it may."""
+    if not spec.get("masking"):
+        return "its updates are not masked"
+    if (rule := spec["scoring"]["rule"]) != "merit":
+        return f"its scoring rule is {rule}, and not merit"
+    if spec.get("privacy"):
+        return "it has noise, and no privacy budget covers the scores"
+    if len(set(spec["trainers"]).intersection(spec["validators"])) < FEWEST_PROBERS:
+        return "fewer than three of its trainers validate"
+    if weights < WEIGHTS_PER_ROUND * spec["rounds"]:
+        return (
+            f"its model has fewer than {WEIGHTS_PER_ROUND} weights for each round, so that scores could reveal most "
+            "of an update"
+        )
+    return ""
+
+
+def why_no_exchange(task: Task, weights: int | None = None) -> str:
+    """Return a clause that says why a masked task scores no single member.
+
+    The ledger has only a model's size in bytes, which gives a few weights too many unless `weights` is known.
+    """
+    if obstacle := obstacle_to_exchange(task.to_json(), task.model.size // 4 if weights is None else weights):
+        return obstacle
+    if task.budget:
+        return f"it was created without `scoring.exchange`, which needs {WEIGHTS_PER_ROUND} weights for each round"
+    return "it pays nothing, and was created without `scoring: {rule: merit}`"

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import suppress
 from typing import NamedTuple
 
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import all_of
-from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fl_chaincode.canonical import H
 from fl_chaincode.records import ColumnOrder
 
@@ -33,9 +31,7 @@ def column_order(task: str, member: str, columns: Sequence[str]) -> ColumnOrder:
 
 def published_orders(ledger: FLLedger, **where: str) -> tuple[ColumnOrder, ...]:
     """Return the checksums whose fields have these values. A contract of an earlier release has none."""
-    with suppress(ContractTooOldError):
-        return tuple(ledger.records(ColumnOrder, where))
-    return ()
+    return ledger.records_if_known(ColumnOrder, where)
 
 
 def other_orders(published: Iterable[ColumnOrder]) -> Iterator[OtherOrder]:

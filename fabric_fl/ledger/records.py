@@ -108,6 +108,12 @@ class RecordCalls(ContractCalls):
             if bookmark is None:
                 return
 
+    def records_if_known(self, kind: type[R], where: Mapping[str, str | int]) -> tuple[R, ...]:
+        """Return what `records` yields; nothing if the contract is of a release that lacks this kind of record."""
+        with suppress(ContractTooOldError):
+            return tuple(self.records(kind, where))
+        return ()
+
     def records_as_json(
         self, kind: type[Record], where: Mapping[str, str | int] | None = None, *, hint: str = ""
     ) -> Iterator[tuple[str, dict[str, Any]]]:

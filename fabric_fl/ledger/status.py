@@ -6,7 +6,7 @@ The types of the other responses are in `fl_chaincode.responses`.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 from fl_chaincode.codec import to_jsonable
@@ -178,21 +178,6 @@ class TaskStatus(Answer):
         if missing:
             return {"updates:Reveal": 1 if self.task.model.size >= _LARGE else missing}
         return {"attestations:Submit": round_.q - len(current_attestations(round_, self.attestations))}
-
-    def with_all_submitted(self, organisation: str) -> Self:
-        """Return the task status that is expected once every selected trainer has submitted its update's commitment.
-
-        The only due action in the result is `updates:Reveal`, and only if `organisation` is a selected trainer.
-        """
-        round_ = self.round.effective(self.round.selected)
-        reveals = organisation in round_.selected
-        return replace(
-            self,
-            state=self.head.status,
-            round=round_,
-            submitted=tuple(sorted(round_.selected)),
-            actions=(Action(self.task.id, round_.number, "updates:Reveal", "now"),) if reveals else (),
-        )
 
     @property
     def finished(self) -> bool:

@@ -13,7 +13,7 @@ from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.creators import SignedCall, signed_call
 from fabric_fl.ledger.mirror import Mirror
-from fabric_fl.ledger.mirror.cached_ledger import followed_ledger
+from fabric_fl.ledger.mirror.cached_ledger import ListsFromCopy, SharedCopy, followed_ledger
 from fabric_fl.notices import warn
 from fl_chaincode.caller import Caller
 from hlf.gateway import connect as connect_gateway
@@ -26,12 +26,14 @@ from hlf.profile import ConnectionProfile
 logger = logging.getLogger(__name__)
 
 
-def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStack) -> dict[str, Any]:
+def open_organisation(
+    profile: ConnectionProfile, resources: contextlib.ExitStack, copy: SharedCopy | None = None
+) -> dict[str, Any]:
     """Connect to an organisation's peer and blob stores, and return the keyword arguments for `Participant`.
 
     The gateway connection is added to `resources`, which closes it. `follow` gives a ledger client that reads from a
     local copy, `keep` says how long blobs are retained, `rules` are the organisation's conditions for analyses, and
-    `spent` is its file of spent privacy budgets.
+    `spent` is its file of spent privacy budgets. `copy` is the local copy, if other organisations use it too.
     """
     settings = profile.participant
     gateway = resources.enter_context(connect_gateway(profile))
@@ -47,10 +49,12 @@ def open_organisation(profile: ConnectionProfile, resources: contextlib.ExitStac
     def signed(transaction: str) -> SignedCall:
         return signed_call(query, settings.channel, transaction, roots.require)
 
+    copy, mirror = copy or SharedCopy(is_for_all=False), Mirror.of(profile.folder)
+    lists = partial(ListsFromCopy, network, caller, copy)
     return {
         "msp_id": settings.msp_id,
-        "ledger": FLLedger.on(network, settings.chaincode, signed=signed),
-        "follow": partial(followed_ledger, network, settings.chaincode, caller, Mirror.of(profile.folder), signed),
+        "ledger": FLLedger.on(network, settings.chaincode, signed=signed, through=lists),
+        "follow": partial(followed_ledger, network, settings.chaincode, caller, mirror, signed, copy),
         "private": settings.private,
         "store": own_store(settings),
         "others": NamedStores(settings),

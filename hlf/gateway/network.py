@@ -56,8 +56,11 @@ class Network:
         Raises:
             EvaluateError: The peer did not answer.
         """
-        info = self.contract("qscc").evaluate_locally("GetChainInfo", self.name)
-        return int(ledger_pb2.BlockchainInfo.FromString(info).height)
+        return int(self.chain_info().height)
+
+    def chain_info(self) -> ledger_pb2.BlockchainInfo:
+        """Return the height of the channel's ledger and the hash of its last block, from the same peer as `height`."""
+        return ledger_pb2.BlockchainInfo.FromString(self.contract("qscc").evaluate_locally("GetChainInfo", self.name))
 
     def chaincode_events(
         self, chaincode_name: str, *, start_block: int | None = None, checkpoint: Checkpoint | None = None

@@ -11,14 +11,16 @@ from dataclasses import replace
 from itertools import count
 from types import SimpleNamespace
 
+import numpy as np
 import pytest
 from devnet_tasks import three_organisations
 from waiting import wait_for
 
+import fabric_fl as fl
 from fabric_fl.ledger.mirror import Mirror, cached_ledger
 from fabric_fl.ledger.mirror.cached_ledger import SharedCopy, followed_ledger
 from fl_chaincode.caller import Caller
-from fl_chaincode.records import Model
+from fl_chaincode.records import Model, Reveal
 from fl_chaincode.training.status import common_status
 from hlf.gateway import Network
 from hlf.gateway.event_stream import EventStream
@@ -247,3 +249,59 @@ def test_a_task_ends_also_where_no_copy_can_be_written_and_nothing_is_logged(tas
     assert tasks.ledgers[FIRST].status(task).state == "finished"
     assert Mirror.of(tasks.folder(FIRST)).path.exists()
     assert [record for record in caplog.records if "mirror" in record.name] == []
+
+
+def test_a_copy_answers_the_first_query_also_without_a_new_block(tasks, task, queries, tmp_path):
+    for _ in range(2):
+        with following(tasks, Mirror(tmp_path / "copy"), shared=SharedCopy()) as ledger:
+            queries.clear()
+            ledger.status(task)
+            assert queries == []
+
+
+def test_a_copy_with_another_last_block_answers_nothing(tasks, task, queries, tmp_path):
+    mirror = Mirror(tmp_path / "copy")
+    with following(tasks, mirror, shared=SharedCopy()):
+        pass
+    with closing(sqlite3.connect(mirror.path, isolation_level=None)) as connection:
+        connection.execute("UPDATE meta SET value = x'00' WHERE name = 'tip'")
+    with following(tasks, mirror, shared=SharedCopy()) as ledger:
+        queries.clear()
+        ledger.status(task), ledger.tasks()
+    assert queries == ["tasks:Status", "tasks:List"]
+
+
+def test_a_list_from_the_copy_has_what_the_job_has_not_heard_of(tasks, task, queries, tmp_path):
+    mirror = Mirror(tmp_path / "copy")
+    with (
+        following(tasks, mirror, shared=SharedCopy()) as ledger,
+        closing(sqlite3.connect(mirror.path, isolation_level=None, check_same_thread=False)) as blocking,
+    ):
+        blocking.execute("BEGIN IMMEDIATE")
+        send(tasks.ledgers[SECOND], task)
+        queries.clear()
+        (release := threading.Timer(0.2, blocking.rollback)).start()
+        senders = [each.participant for each in ledger.records(Reveal, {"task": task})]
+        release.join()
+    assert (senders, queries) == ([SECOND], [])
+
+
+def test_masked_tasks_ask_the_peer_for_no_status_and_for_no_list_of_earlier_tasks(monkeypatch):
+    def train(name, seed):
+        first = {"w": np.random.default_rng(seed).normal(size=8)}
+        network["North"].create_task(name, fl.weights_of(first), rounds=2, masking=True)
+        network.train(name, model=lambda: dict(first), fit=lambda old, _: {"w": old["w"] / 2}, examples=50)
+
+    replies, evaluate = [], RetryingContract.evaluate
+
+    def noted(contract, name, /, *args):
+        replies.append((name, reply := evaluate(contract, name, *args)))
+        return reply
+
+    with fl.local_network(["North", "South", "East"]) as network:
+        train("earlier", 0)
+        monkeypatch.setattr(RetryingContract, "evaluate", noted)
+        train("later", 1)
+
+    assert replies
+    assert [name for name, reply in replies if name == "tasks:Status" or b"earlier" in reply] == []

@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
-from contextlib import suppress
 
 from fabric_fl._util.command_text import command_line
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import joined
 from fabric_fl.ledger.exposure.differencing import ExposedUpdate
-from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.ledger.sent_updates import has_update
 from fl_chaincode.records import Consent, Join, Task
 from fl_chaincode.training.consents import AFTER_LEAVING, THIS_TASK
@@ -17,9 +15,7 @@ from fl_chaincode.training.consents import AFTER_LEAVING, THIS_TASK
 
 def consents(ledger: FLLedger, **where: str) -> tuple[Consent, ...]:
     """Return the consents whose fields have these values. A contract of an earlier release has none."""
-    with suppress(ContractTooOldError):
-        return tuple(ledger.records(Consent, where))
-    return ()
+    return ledger.records_if_known(Consent, where)
 
 
 def has_consented(ledger: FLLedger, task: str, member: str) -> bool:

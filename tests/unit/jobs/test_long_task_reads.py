@@ -88,7 +88,7 @@ def test_a_result_reads_each_round_once(played):
 
     assert len(read) == ROUNDS * (2 + len(ORGANISATIONS))
     assert set(read.values()) == {1}
-    assert len(played.calls) <= 11
+    assert sum(function != "participants:List" for _, function, _ in played.calls) <= 8  # Each notice needs names.
     assert "models:List" not in [function for _, function, _ in played.calls]  # It is quadratic after a revocation.
 
 

@@ -99,10 +99,12 @@ async def time_page(service: Service, pages: Pages, path: str) -> float:
         *task_routes(service, pages),
         *detail_routes(service, pages),
     )
-    for route in (home_route(service, pages, reader, None, None), *others):
+    routes = (home_route(service, pages, reader, None, None), *others)
+    for route in routes:
         match, matched = route.matches({"type": "http", "method": "GET", "path": path, "root_path": ""})
         if match.value == 2:
             scope = {"type": "http", "method": "GET", "path": path, "query_string": b"", "headers": [], "state": {}}
+            scope["app"] = SimpleNamespace(routes=routes)
             begun = time.process_time()
             await route.app(scope | dict(matched), None, send)  # type: ignore[arg-type]  # a GET is not read
             took = time.process_time() - begun

@@ -68,12 +68,6 @@ class Plan:
         """
         return bool(self.to_json().keys() - _EARLIER_FIELDS)
 
-    @property
-    def has_lapsed(self) -> bool:
-        """Return whether the last day on which organisations can join (`until`) has ended in every time zone."""
-        today = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=12)
-        return bool(self.until) and today.date().isoformat() > self.until
-
     def to_json(self) -> dict[str, Any]:
         """Return the plan as a task file has it, without empty fields."""
         fields = {"question": self.question, "model": dict(self.model), "about": self.about, "trial": self.trial}

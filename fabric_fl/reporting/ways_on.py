@@ -15,7 +15,7 @@ from fabric_fl.ledger.exposure.consent import consent_command, members_of, plain
 from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, has_masked_relative
 from fabric_fl.ledger.refusals import unfetched_again
 from fabric_fl.ledger.status import TaskStatus
-from fabric_fl.ledger.taskgroup import name_of
+from fabric_fl.ledger.taskgroup import has_expired, name_of
 from fabric_fl.ledger.waiting import (
     Away,
     NewPatients,
@@ -94,7 +94,7 @@ FindWait = Callable[[FLLedger, TaskStatus], TaskWait | None]
 def task_wait(
     ledger: FLLedger, status: TaskStatus, *, is_restored: bool = False, is_simulated: bool = False
 ) -> TaskWait | None:
-    """Return whom a task waits for, and the ways on; None if it has ended and is settled.
+    """Return whom a task waits for, and the ways on; None if it has expired, or has ended and is settled.
 
     Args:
         ledger: The ledger, or a local copy of it.
@@ -102,7 +102,7 @@ def task_wait(
         is_restored: Whether the caller's private folder shows that the ledger has gone back to a backup of this task.
         is_simulated: Whether all organisations are the user's own, whose jobs need no consent on the ledger.
     """
-    task, wait = status.task, next(iter(waits(status)), None)
+    task, wait = status.task, None if has_expired(status) else next(iter(waits(status)), None)
     if wait is None or status.finished or status.ending:
         return None if wait is None else TaskWait(wait)
     if stop := stopped(ledger, status):

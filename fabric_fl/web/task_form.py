@@ -26,7 +26,7 @@ from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
 from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
 from fabric_fl.tasks.named_settings import with_explicit_names, with_named_settings
-from fabric_fl.tasks.notices import task_notices, unmasked_notices
+from fabric_fl.tasks.notices import task_notices
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.stop_rule import as_written, in_column_unit
@@ -306,7 +306,6 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
     notes = (
         *checks,
         *task_notices(task, in_form=True),
-        *unmasked_notices(spec, in_form=True),
         privacy_sentences(ledger, task),
     )
     return Verdict(True, existing is not None, notices=tuple(filter(None, notes)), task=task)

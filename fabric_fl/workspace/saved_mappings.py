@@ -16,6 +16,8 @@ from fabric_fl.workspace.users import Actor
 from hlf.osutil.json_files import json_strings, read_cache, write_json
 
 _MAPPINGS_FILE, _MISSING_WORDS_FILE = "match.json", "nothing.json"
+CHECK_SUFFIX = "_check"
+"""Follows a task's ID in the name of the choice with which its model is checked. No ID has an underscore."""
 
 
 @dataclass(frozen=True)

@@ -125,15 +125,57 @@ def test_a_member_that_opposes_a_motion_is_not_asked_again(pages, market):
 
 def test_a_vote_for_new_tokens_can_be_withdrawn_and_opposed(pages, market):
     person = Visitor(pages)
-    agree, refuse = (sent for address, sent in person.decisions("/todo") if address == "/decide/issue")
-    assert person.decisions("/tokens") == []
+
+    def offered(page, decision):
+        return [
+            sent for address, sent in person.decisions(page) if address == decision and sent["request_id"] == "more"
+        ]
+
+    agree, refuse = offered("/tokens", "/decide/issue")
+    assert len(offered("/members", "/decide/issue")) == len(offered("/todo", "/decide/issue")) == 2
 
     person.press("/decide/issue", agree)
-    (withdraw,) = person.decisions("/tokens")
-    assert "Issue 7 tokens to Org2MSP: your vote is withdrawn. Still for it: Org1MSP." in person.press(*withdraw)
+    (withdraw,) = offered("/tokens", "/decide/retract")
+    said = person.press("/decide/retract", withdraw)
+    assert "Issue 7 tokens to Org2MSP: your vote is withdrawn. Still for it: Org1MSP." in said
 
-    assert "you are against it" in person.press("/decide/issue", refuse)
-    assert "/decide/issue" not in dict(person.decisions("/todo"))
+    assert "you can withdraw your vote under Members" in person.press("/decide/issue", refuse)
+    assert offered("/todo", "/decide/issue") == []
+    person.press("/decide/retract", *offered("/members", "/decide/retract"))
+    assert len(offered("/todo", "/decide/issue")) == 2
+
+
+def test_a_vote_is_begun_and_shown_on_the_page_that_it_concerns(pages, market):
+    person = Visitor(pages)
+    review = pages.get(f"/tokens/issue?to={ORG3}&amount=2,000", **person.cookie).headers["Location"]
+    assert "Shall Org3MSP get 2,000 new tokens?" in person.press(*person.decisions(f"/tokens/issue{review}")[0])
+    assert "already done" in person.read(f"/tokens/issue{review}").said
+
+    (vote,) = person.decisions(f"/tokens/vote_on_order?buyer={ORG1}&order=o&outcome=settle")
+    assert "Shall the members settle the order o of Org1MSP? For it: Org3MSP" in person.press(*vote)
+
+    market.call(ORG4, "consortium:Vote", {"request_id": "end", "kind": "cancel", "subject": TASK})
+    pages.follow()
+    for page, request in ((f"/participants/{ORG4}", "out"), (f"/tasks/{TASK}", "end")):
+        assert {sent.get("request_id") for _, sent in person.decisions(page)} - {None} == {request}
+
+
+def test_a_suspended_organisation_reads_why_it_can_do_nothing(pages):
+    person = Visitor(pages)
+    person.press(*next(form for form in person.decisions("/members") if form[0] == "/decide/suspend"))
+
+    said = " ".join(pages.get("/tasks").text.split())
+    assert "Org3MSP has paused its membership: the ledger accepts no update and no vote from it" in said
+    assert "You have nothing to do" not in pages.get("/").text
+
+
+def test_another_members_name_is_refused(pages):
+    person = Visitor(pages)
+    address, sent = next(form for form in person.decisions("/members") if form[0] == "/decide/introduce")
+
+    refused = pages.post(address, urllib.parse.urlencode(sent | {"name": "org1msp"}), **person.cookie)
+    assert (refused.status, "another organisation is called org1msp" in refused.text) == (422, True)
+    assert "takes part as Org3MSP" in person.press(address, sent)
 
 
 def test_the_members_page_names_those_who_lose_their_rights_by_closing(market, request):
@@ -334,7 +376,7 @@ def test_tokens_that_cannot_get_a_majority_are_listed_as_refused(pages, market):
         return " ".join(Forms(pages.get("/tokens").text).said.split()).replace(" ,", ",")
 
     FLLedger(Client(market.ledger.contract(caller(ORG2))), patience=0).oppose_issue("more")
-    assert "New tokens that are voted on 7 for Org2MSP, wanted by Org1MSP, refused by Org2MSP Prices" in listed()
+    assert "Open votes Shall Org2MSP get 7 new tokens? For it: Org1MSP . Against it: Org2MSP ." in listed()
     FLLedger(Client(market.ledger.contract(caller(ORG3))), patience=0).oppose_issue("more")
-    assert "New tokens that were refused 7 for Org2MSP, wanted by Org1MSP, refused by Org2MSP, Org3MSP" in listed()
-    assert "voted on" not in listed()
+    assert "Refused Shall Org2MSP get 7 new tokens? For it: Org1MSP . Against it: Org2MSP, Org3MSP" in listed()
+    assert listed().count("7 new tokens") == 1

@@ -9,6 +9,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
+from fabric_fl.analyses.kinds.regressions import TIMES
 from fabric_fl.analyses.questions.form import AGE, TIME, WHO, QuestionForm
 from fabric_fl.data import ReadingOptions, SchemaError, Table, examine
 from fabric_fl.data.errors import TableError
@@ -42,10 +43,6 @@ recurred progression progressed stroke infarction infected censrec fstat stat ar
 TREATMENTS = """
 therapy chemotherapy chemo radiotherapy treatment treated treat rx trt arm drug intervention surgery exposed therapie
 behandlung traitement
-"""
-_TIMES = """
-time days weeks months years followup follow survival duration futime tte pfs dfs zeit tage monate durée lenfol rectime
-survtime followed tenure
 """
 _LARGEST = 1e9  # The ends of a plausible range must lie within plus or minus this.
 _LONGEST_LABEL = 80
@@ -124,7 +121,7 @@ class Columns:
             return ()
         if "units" in fields:
             return (fields["unit"], *fields["units"])
-        is_time = name == self.form.time or has_word(name, _TIMES)
+        is_time = name == self.form.time or has_word(name, TIMES)
         return SPANS[::-1] if fields.get("unit") in SPANS or ("unit" not in fields and is_time) else ()
 
     def left_out(self) -> Iterator[LeftOut]:
@@ -292,7 +289,7 @@ class Columns:
                 since, until = until, since
             counted = TIME if TIME not in self.fields else f"{TIME}, in days"
             self.fields[counted] = _span(counted, since, until, self._range(counted, "days"))
-        named = (name for name in self.times if has_word(name, _TIMES))
+        named = (name for name in self.times if has_word(name, TIMES))
         time = next((name for name in (form.time, counted, *named) if name in self.times), "")
         self.form = replace(form, since=since, until=until, time=time)
 

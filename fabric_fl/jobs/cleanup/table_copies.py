@@ -1,10 +1,11 @@
-"""Delete an organisation's stored copies of its data once analyses have ended, and erase one patient on request.
+"""List an organisation's stored copies of its data, delete them once analyses have ended, and erase one patient.
 
 `DifferencingGuard` keeps these copies to detect when the difference between two analyses would reveal single patients.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -44,6 +45,30 @@ class Erasure(NamedTuple):
         )
 
 
+class TableCopy(NamedTuple):
+    """A copy of a table's values in the private folder.
+
+    Attributes:
+        task: The ID of the analysis that has stored it; "" if that is unknown.
+        size: Its size in bytes.
+        is_newest: Whether it outlasts its analysis, because the next one is compared with it.
+    """
+
+    task: str
+    size: int
+    is_newest: bool
+
+
+def stored_copies(private: Path) -> tuple[TableCopy, ...]:
+    """Return the copies of tables that `forget_patient` searches, the newest first."""
+    copies = []
+    for history in _histories(private):
+        for place, file in enumerate(history.copy_files()):
+            with suppress(FileNotFoundError):  # A job has just deleted it.
+                copies.append(TableCopy(history.task_of_copy(file), file.stat().st_size, is_newest=not place))
+    return tuple(copies)
+
+
 def forget_ended_copies(ledger: FLLedger, private: Path) -> None:
     """Delete the local copies of this organisation's table that were saved for statistical analyses that have ended.
 
@@ -68,12 +93,16 @@ def forget_patient(ledger: FLLedger, private: Path, name: str) -> Erasure:
         raise DataError(message, code="FL-DATA-INVALID", remedy="Give the person's number with all its digits.")
     patients = stored_patients(private, possible_fingerprints(name)) or [fingerprint(name)]
     is_running = partial(_is_task_running, ledger)
-    histories = [DifferencingGuard(private, history) for history in (TOTALS, METRICS, TRAINING)]
+    histories = _histories(private)
     unsearchable = dict.fromkeys(task for history in histories for task in history.unsearchable_tasks())
     found = dict.fromkeys(
         task for history in histories for patient in patients for task in history.forget_patient(patient, is_running)
     )
     return Erasure(tuple(found), tuple(unsearchable))
+
+
+def _histories(private: Path) -> list[DifferencingGuard]:
+    return [DifferencingGuard(private, history) for history in (TOTALS, METRICS, TRAINING)]
 
 
 def _is_task_running(ledger: FLLedger, task: str) -> bool:

@@ -10,8 +10,8 @@ from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.display_names import date_in_words, organisations
-from fabric_fl.ledger.taskgroup import BENEFIT, CURVES, counted_task, follows_result, name_of
+from fabric_fl.ledger.display_names import organisations
+from fabric_fl.ledger.taskgroup import BENEFIT, CURVES, counted_task, expiry_error, name_of, passed_last_day
 from fl_chaincode.records import Task
 
 
@@ -28,8 +28,8 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     """Raise an error if a task differs from the analysis plan that was approved, or the deadline to join has passed.
 
     Raises:
-        PlanError: The task differs from the plan (FL-PLAN-CHANGED), or not all organisations joined by the plan's
-            deadline (FL-PLAN-LAPSED).
+        PlanError: The task differs from the plan (FL-PLAN-CHANGED).
+        FabricFLError: Not all organisations joined by the plan's deadline (FL-PLAN-LAPSED).
     """
     terms = None if task.data is None else DataSpec.from_text(task.data)
     if terms is None:
@@ -39,13 +39,8 @@ def require_plan(ledger: FLLedger, task: Task) -> None:
     if terms.plan is None and before is None:
         return
     _require_unchanged(task, _changes(terms, before, task, agreed))
-    assert terms.plan is not None  # A removed plan was rejected just above.
-    if terms.plan.has_lapsed and agreed is None and not follows_result(task) and ledger.status(task.id).absent:
-        raise PlanError(
-            f"{name_of(task)} was to begin by {date_in_words(terms.plan.until)}, and not all had joined by then",
-            code="FL-PLAN-LAPSED",
-            remedy="Ask its creator to ask the question again, with a later deadline.",
-        )
+    if passed_last_day(task) and ledger.status(task.id).absent:
+        raise expiry_error(task)
 
 
 def require_planned_model(task: Task) -> None:

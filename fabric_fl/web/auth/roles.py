@@ -1,4 +1,4 @@
-"""Role-based access control for routes: `for_role` wraps an endpoint that needs a role."""
+"""Role-based access control: `for_role` guards a route, and pages ask `may_request` before they offer one."""
 
 from __future__ import annotations
 
@@ -6,10 +6,12 @@ import functools
 import inspect
 from collections.abc import Awaitable, Callable
 from typing import Any, cast
+from urllib.parse import urlsplit
 
 from starlette.concurrency import run_in_threadpool
 from starlette.requests import Request
 from starlette.responses import Response
+from starlette.routing import Match
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.web.auth.sessions import Person
@@ -17,6 +19,7 @@ from fabric_fl.web.backend import Organisation
 from fabric_fl.workspace.users import READER, ROLES, role_name
 
 Endpoint = Callable[[Request], Any]
+_LOCAL = "local"
 
 
 class RoleMissing(FabricFLError):  # noqa: N818 -- it names the condition
@@ -49,18 +52,33 @@ def for_role(
     roles = (role,) if isinstance(role, str) else role
     if not roles or not set(roles) <= set(ROLES):
         raise ValueError(f"{role!r} is not a role")
+    admitted = (*roles, *[_LOCAL] * local)
 
     @functools.wraps(endpoint)
     async def guarded(request: Request) -> Response:
-        is_local = local and getattr(request.state, "person", None) is None
-        if request_roles(request).isdisjoint(roles) and not is_local:
+        if not _is_admitted(request, admitted):
             raise _role_missing_error(request, roles)
         if inspect.iscoroutinefunction(endpoint):
             return cast(Response, await endpoint(request))
         return cast(Response, await run_in_threadpool(endpoint, request))
 
-    vars(guarded)["roles"] = (*roles, *["local"] * local)  # Tests read this to check every route's roles.
+    vars(guarded)["roles"] = admitted
     return guarded
+
+
+def may_request(request: Request, address: str, method: str = "GET") -> bool:
+    """Return whether this server has a route for an address, and its guard would admit the request's user."""
+    scope = {"type": "http", "method": method, "path": urlsplit(address).path}
+    for route in request.app.routes:
+        if route.matches(scope)[0] is Match.FULL:
+            admitted = getattr(getattr(route, "endpoint", None), "roles", None)
+            return admitted is None or _is_admitted(request, admitted)
+    return False
+
+
+def _is_admitted(request: Request, admitted: tuple[str, ...]) -> bool:
+    is_local = _LOCAL in admitted and getattr(request.state, "person", None) is None
+    return is_local or not request_roles(request).isdisjoint(admitted)
 
 
 def require_signing(organisation: Organisation, code: str = "FL-PAGE-SIGN") -> None:

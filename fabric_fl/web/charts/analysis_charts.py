@@ -184,10 +184,10 @@ def pictures(
         return Pictures(Picture.TABLE, table)
     main, drawn = analysis.picture(report), chart_layout(report)
     findings = analysis.findings(report) if isinstance(analysis, ComparativeAnalysis) else None
-    # If a single ratio for the exposure column would mislead, that column's estimates are left out of the charts.
+    # If a single ratio for the exposure column would mislead, that column's rows have no estimates in the charts.
     column = None if findings is None or headline.shows_ratio else findings.column
     hidden = {effect.label for effect in column.effects if effect.estimate is not None} if column else set()
-    rows = [row for row in drawn.rows if row.cells[0] not in hidden]
+    rows = [_without_estimate(row) if row.cells[0] in hidden else row for row in drawn.rows]
     charts = Pictures(
         main, table, bars=tuple(_percent_of_plot_width(row.high) for row in rows) if main == Picture.BARS else ()
     )
@@ -385,6 +385,11 @@ def _calibration_table(findings: Findings) -> Table | None:
     scale = Scale.of_risks([each.expected for each in ranges[len(ranges) // 2 :]])
     rows = ((scale.digits(each.expected), scale.digits(each.observed), f"{each.people:,}") for each in ranges)
     return Table((f"Predicted, in {scale.base:,}", f"Observed, in {scale.base:,}", "People"), tuple(rows))
+
+
+def _without_estimate(row: Row) -> Row:
+    """Return a row that says why it has no estimate. The table's own reason stays, such as a change over time."""
+    return row if row.at is None else Row((row.cells[0], "-", "a single figure would mislead"))
 
 
 def _forest_groups(

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from fabric_fl.ledger.mirror import MirrorProgress, Snapshot, mirrored_ledger
+from fabric_fl.ledger.taskgroup import has_expired
 from fabric_fl.ledger.waiting import Wait, declined
 from fabric_fl.reporting.ways_on import current_waits
 from fabric_fl.web.queries.tasks import running
@@ -70,7 +71,8 @@ def overview(
     ledger = mirrored_ledger(reading, caller)
     tasks = []
     for task in running(reading, _TASKS):
-        status = ledger.status(task)
+        if has_expired(status := ledger.status(task)):
+            continue
         tasks.append(
             RunningTask(
                 task,

@@ -6,11 +6,12 @@ that has the button.
 
 from __future__ import annotations
 
+import re
 import secrets
 import threading
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 from urllib.parse import parse_qs, parse_qsl, urlencode, urlsplit
 
@@ -23,20 +24,42 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.display_names import called
 from fabric_fl.ledger.money import to_minor_units
 from fabric_fl.ledger.wallet import Wallet
-from fabric_fl.web.auth.roles import for_role, request_roles, require_signing
+from fabric_fl.web.auth.roles import for_role, may_request, require_signing
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Members, Organisation
 from fabric_fl.web.state import Service
 from fabric_fl.workspace import actions, trading
 from fabric_fl.workspace.actions import ActionResult
-from fabric_fl.workspace.users import ADMINISTRATOR, ANALYST, APPROVER, DATA_MANAGER, UserStore
+from fabric_fl.workspace.users import ADMINISTRATOR, ANALYST, APPROVER, UserStore
 from fl_chaincode.records import Motion, Participant, Task
 
 _PART = "part"
 """The decision to take part, which has a separate page instead of an entry in `DECISIONS`."""
 _MAX_OUTCOMES = 1000
+_ID = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
+_GROUPED = re.compile(
+    r"[0-9]{1,3}(?:([,.' \N{RIGHT SINGLE QUOTATION MARK}\N{NO-BREAK SPACE}\u202f])[0-9]{3})(?:\1[0-9]{3})*"
+)
 OWN_STORE = "its own store"
 """Shown in place of the blob store's path, which pages do not reveal."""
+
+
+def as_id(text: str, what: str) -> str:
+    """Return typed words as an ID of the ledger, so that "Churn research" is "churn-research" in every form.
+
+    Raises:
+        FabricFLError: The text cannot be an ID. The message calls it `what`.
+    """
+    if not _ID.fullmatch(name := "-".join(text.lower().split())):
+        remedy = "Use up to 63 letters from a to z, digits and hyphens, and begin with a letter or a digit."
+        raise FabricFLError(f"“{text}” cannot be {what}", code="FL-PAGE-FIELD", remedy=remedy)
+    return name
+
+
+def whole_number(text: str) -> int | None:
+    """Return the number in a text of up to 15 digits, which may be grouped as in 2,000; None for any other text."""
+    digits = re.sub(r"\D", "", text) if _GROUPED.fullmatch(text := text.strip()) else text
+    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 16 else None
 
 
 class FormFields:
@@ -78,12 +101,16 @@ class FormFields:
             FabricFLError: The field is empty, or is anything but a number of up to 15 digits without a sign.
         """
         text = self.text(name)
-        if not (text.isascii() and text.isdigit() and len(text) < 16):
+        if (number := whole_number(text)) is None:
             message = f"{text} is not a whole number, which {name.replace('_', ' ')} needs"
             raise FabricFLError(
                 message, code="FL-PAGE-FIELD", remedy="Write it with digits only, and send the form again."
             )
-        return int(text)
+        return number
+
+    def purpose(self) -> str:
+        """Return the field `purpose` as an ID, or raise FabricFLError."""
+        return as_id(self.text("purpose"), "a purpose")
 
     def currency(self, name: str) -> str:
         """Return a form field as a three-letter currency code, in capitals.
@@ -187,6 +214,32 @@ def _vote_status(motion: Motion, needed: int) -> str:
     return f"{len(motion.votes)} of {needed} have agreed."
 
 
+def _retractable(done: ActionResult[Any], form: FormFields) -> ActionResult[Any]:
+    """Add to a refusal, which takes one click, where it can be withdrawn."""
+    notice = "Until a majority has decided, you can withdraw your vote under Members."
+    return replace(done, notices=(*done.notices, (notice, ""))) if form.ticked("against") else done
+
+
+def _vote(own: Organisation, form: FormFields) -> ActionResult[Any]:
+    motion = form.text("kind"), form.text("subject"), form.optional("request_id")
+    return _retractable(actions.vote(own.connected.ledger, *motion, against=form.ticked("against")), form)
+
+
+def _issue(own: Organisation, form: FormFields) -> ActionResult[Any]:
+    request = form.text("to"), form.number("amount"), form.text("request_id")
+    return _retractable(actions.issue(own.connected.ledger, *request, against=form.ticked("against")), form)
+
+
+def _own_name(own: Organisation, form: FormFields) -> str:
+    """Return the name that a form gives this organisation, unless it would newly be another one's."""
+    name, me = form.text("name"), own.connected.msp_id
+    holders = [each.msp_id for each in own.connected.ledger.participants() if each.name.casefold() == name.casefold()]
+    if holders and me not in holders:
+        remedy = "Enter a name by which the others can distinguish your organisation."
+        raise FabricFLError(f"another organisation is called {name}", code="FL-PAGE-FIELD", remedy=remedy)
+    return name
+
+
 def _leave(own: Organisation) -> ActionResult[Participant]:
     if own.members is not None:
         own.members.leave()
@@ -245,13 +298,7 @@ DECISIONS: Mapping[str, Decision] = {
     **{name: Decision(ADMINISTRATOR, carry_out) for name, carry_out in _TRADING.items()},
     "vote": Decision(
         ADMINISTRATOR,
-        lambda own, form: actions.vote(
-            own.connected.ledger,
-            form.text("kind"),
-            form.text("subject"),
-            form.optional("request_id"),
-            against=form.ticked("against"),
-        ),
+        _vote,
     ),
     "admit": Decision(
         ADMINISTRATOR,
@@ -264,13 +311,7 @@ DECISIONS: Mapping[str, Decision] = {
     ),
     "issue": Decision(
         ADMINISTRATOR,
-        lambda own, form: actions.issue(
-            own.connected.ledger,
-            form.text("to"),
-            form.number("amount"),
-            form.text("request_id"),
-            against=form.ticked("against"),
-        ),
+        _issue,
     ),
     "vote_on_order": Decision(
         ADMINISTRATOR,
@@ -287,14 +328,14 @@ DECISIONS: Mapping[str, Decision] = {
     "register": Decision(
         ADMINISTRATOR,
         lambda own, form: actions.register(
-            own.connected.ledger, form.text("name"), form.optional("description") or "", form.optional("contact")
+            own.connected.ledger, _own_name(own, form), form.optional("description") or "", form.optional("contact")
         ),
     ),
     "introduce": Decision(
         ADMINISTRATOR,
         lambda own, form: actions.update_profile(
             own.connected.ledger,
-            form.text("name"),
+            _own_name(own, form),
             form.optional("description") or "",
             form.optional("contact") or "",
         ),
@@ -308,7 +349,7 @@ DECISIONS: Mapping[str, Decision] = {
     ),
     "set_budget": Decision(
         APPROVER,
-        lambda own, form: actions.set_budget(own.connected, form.text("purpose"), form.text("epsilon")),
+        lambda own, form: actions.set_budget(own.connected, form.purpose(), form.text("epsilon")),
     ),
     "start": Decision(ANALYST, lambda own, form: actions.start(own.connected.ledger, form.text("task"))),
     "cancel": Decision(ANALYST, lambda own, form: actions.cancel(own.connected.ledger, form.text("task"))),
@@ -354,15 +395,12 @@ class Outcomes:
 def may_decide(request: Request, organisation: Organisation | None, decision: str) -> bool:
     """Return whether the request's user may perform the action named `decision`, such as "vote".
 
-    The user must have the role that the action requires, and this web server must be allowed to sign transactions. As
-    an exception, joining a task requires only that the user is a data manager.
+    Its route must admit the user, and this web server must be allowed to sign transactions. The page for joining a task
+    is useful without that, too.
     """
     if decision == _PART:
-        return DATA_MANAGER in request_roles(request)
-    known = DECISIONS.get(decision)
-    return (
-        organisation is not None and organisation.signs and known is not None and known.role in request_roles(request)
-    )
+        return may_request(request, "/tasks/any/part")
+    return organisation is not None and organisation.signs and may_request(request, f"/decide/{decision}", "POST")
 
 
 class Buttons:

@@ -116,7 +116,7 @@ def join_routes(service: Service, pages: Pages, organisation: Organisation, rule
 
     return [
         Route(JOIN_REQUESTS_PATH, answer, methods=["POST"]),
-        pages.route("/members/invite", form),
+        Route("/members/invite", for_role(ADMINISTRATOR, pages.route("/members/invite", form).endpoint, local=True)),
         Route("/members/invite", for_role(ADMINISTRATOR, invite), methods=["POST"]),
         Route("/members/asks", for_role(ADMINISTRATOR, take), methods=["POST"]),
         pages.route("/members/asks/{who}", asks),

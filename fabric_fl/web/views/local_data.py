@@ -4,26 +4,30 @@ from __future__ import annotations
 
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
+from fabric_fl.jobs.cleanup.table_copies import TableCopy, stored_copies
 from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import StatementLine, likelihood_factor, meaning, statement
 from fabric_fl.reporting.disclosure_log import CALLS, Disclosure, Span, disclosures
-from fabric_fl.web.auth.roles import for_role, request_roles
+from fabric_fl.web.auth.roles import for_role
+from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Organisation
-from fabric_fl.web.frame import Pages
+from fabric_fl.web.frame import Pages, person
+from fabric_fl.web.queries.questions import question_text
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 from fabric_fl.web.views.actions import Buttons, Decision, FormFields
 from fabric_fl.workspace import actions
 from fabric_fl.workspace.actions import ActionResult
-from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Workspace
-from fabric_fl.workspace.table_store import StoredTable, TableStore
+from fabric_fl.workspace.table_store import FileRefused, StoredTable, TableStore
+from fabric_fl.workspace.table_uses import DRAFT, JOB, TableUse, table_uses
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration, Task
@@ -32,24 +36,39 @@ _EPSILONS = ("0.5", "1", "2", "3", "5", "8")
 """The privacy budgets (epsilon) that the page offers."""
 
 
+class ListedTable(NamedTuple):
+    """A stored table, as one user sees it.
+
+    Attributes:
+        use: What it is needed for; None if for nothing.
+        is_own: Whether the user has added it.
+        is_private: Whether it belongs to another person's unsent question, so that the user may not touch it.
+    """
+
+    table: StoredTable
+    use: TableUse | None
+    is_own: bool
+    is_private: bool
+
+
+def _as_listed(table: StoredTable, use: TableUse | None, who: Person | None) -> ListedTable:
+    is_own = who is not None and table.owner.is_same(who.actor)
+    is_trusted = is_own or (who is not None and ADMINISTRATOR in who.may)
+    return ListedTable(table, use, is_own, is_private=use is not None and use.kind == DRAFT and not is_trusted)
+
+
 @dataclass(frozen=True, kw_only=True)
 class OurDataPage(Page):
     """The organisation's tables, disclosures, declarations and privacy budgets."""
 
     template = "ourdata.html"
 
-    tables: tuple[StoredTable, ...]
-    """The tables on this computer."""
-    used: Mapping[str, str]
-    """By a table's ID, the task that uses it."""
-    paused: Mapping[str, str]
-    """By a table's ID, the paused task that needs it to resume."""
-    drafted: Mapping[str, str]
-    """By a table's ID, the unsent question that uses it."""
-    may_declare: bool
-    """Whether the reader can declare a table for a purpose here."""
-    may_manage: bool
-    """Whether the reader is a data manager."""
+    tables: tuple[ListedTable, ...]
+    """The tables that people have added here."""
+    copies: tuple[TableCopy, ...]
+    """The copies of tables in the private folder."""
+    titles: Mapping[str, str]
+    """The words of each question on the page, by the ID of its task."""
     keeps: bool
     """Whether the server has access to the organisation's private folder."""
     declarations: tuple[Declaration, ...]
@@ -57,7 +76,7 @@ class OurDataPage(Page):
     purposes: Sequence[str]
     """The purposes of the tasks in which it trains."""
     departed: tuple[Disclosure, ...]
-    """The disclosure log: what the organisation has sent to the consortium."""
+    """The disclosure log: what the organisation has sent to the consortium, the newest first."""
     budgets: Sequence[tuple[Budget, tuple[StatementLine, ...], str]]
     """Each privacy budget, what was spent of it, and what it means."""
     epsilons: Sequence[tuple[str, str]]
@@ -74,34 +93,24 @@ def data_routes(
 ) -> list[Route]:
     """Return the routes of the page /data, and of its buttons that declare or delete a table, or erase a patient."""
     me = service.caller.msp_id
-    files = None if workspace is None else TableStore(workspace)
 
-    def tables() -> tuple[StoredTable, ...]:
-        return () if files is None else tuple(files.all())
+    def tables(who: Person | None) -> tuple[ListedTable, ...]:
+        if workspace is None:
+            return ()
+        uses = table_uses(workspace, jobs)
+        return tuple(_as_listed(table, uses.get(table.id), who) for table in TableStore(workspace).all())
 
-    def used() -> dict[str, str]:
-        """Return, by table ID, the task that uses each table."""
-        desired_jobs = [] if jobs is None else jobs.desired_jobs()
-        return {table: desired.task for desired in desired_jobs for table in desired.tables}
+    def copies() -> tuple[TableCopy, ...]:
+        return () if organisation.private is None else stored_copies(organisation.private)
 
-    def paused() -> dict[str, str]:
-        """Return, by table ID, the paused task that needs each table to resume."""
-        paused_jobs = {} if jobs is None else jobs.paused_jobs()
-        return {table: task for task, job in paused_jobs.items() for table in job.tables}
-
-    def drafted() -> dict[str, str]:
-        """Return, by table ID, the unsent question that uses each table."""
-        return (
-            {} if workspace is None else {draft.file: draft.id for draft in Drafts(workspace).all() if not draft.task}
-        )
-
-    def named(form: FormFields) -> StoredTable:
-        """Return the table that a form names. Only its owner or an administrator gets the table of an unsent draft."""
-        assert files is not None
-        assert form.person is not None
-        number = form.text("table")
-        is_private = number in drafted() and ADMINISTRATOR not in form.person.may
-        return files.of(form.person.actor, number) if is_private else files.find(number)
+    def named(form: FormFields) -> ListedTable:
+        """Return the table that a form names, or raise FileRefused unless it exists and the sender may use it."""
+        assert workspace is not None
+        table = TableStore(workspace).find(form.text("table"))
+        listed = _as_listed(table, table_uses(workspace, jobs).get(table.id), form.person)
+        if listed.is_private:
+            raise FileRefused("another person added this table", code="FL-PAGE-ROLE", remedy="Add your own table.")
+        return listed
 
     def answer(snapshot: Snapshot, request: Request) -> Page:
         ledger = mirrored_ledger(snapshot, service.caller)
@@ -116,35 +125,34 @@ def data_routes(
             return (min(begin for begin, _ in spans), max(end for _, end in spans)) if spans else None
 
         trained = {task.purpose for task in ledger.tasks() if task.purpose and me in task.trainers}
+        *of_tasks, of_itself = disclosures(ledger, me, when)
+        of_tasks.sort(key=lambda each: -first.get(each.task, 0))
+        listed, kept = tables(person(request)), copies()
+        tasks = {*(each.task for each in (*of_tasks, *kept)), *(each.use.task for each in listed if each.use)}
         return OurDataPage(
-            tables=tables(),
-            used=used(),
-            paused=paused(),
-            drafted=drafted(),
-            may_declare=files is not None and organisation.signs and APPROVER in request_roles(request),
-            may_manage=DATA_MANAGER in request_roles(request),
+            tables=listed,
+            copies=kept,
+            titles={task: question_text(snapshot, task) for task in tasks - {""}},
             keeps=organisation.private is not None,
             declarations=ledger.declarations(me),
             purposes=sorted(trained),
-            departed=disclosures(ledger, me, when),
+            departed=(*of_tasks, of_itself),
             budgets=[(budget, statement(ledger, budget, first), meaning(budget)) for budget in ledger.budgets(me)],
             epsilons=[(epsilon, likelihood_factor(epsilon)) for epsilon in _EPSILONS],
         )
 
     def declare(own: Organisation, form: FormFields) -> ActionResult[Declaration]:
-        table = named(form)
+        table = named(form).table
         last = form.number("last_round") if form.optional("last_round") else None
-        return actions.declare(
-            own.connected, form.text("purpose"), table.path, last, private=own.private, in_subprocess=True
-        )
+        return actions.declare(own.connected, form.purpose(), table.path, last, private=own.private, in_subprocess=True)
 
     def delete(_: Organisation, form: FormFields) -> ActionResult[None]:
-        assert files is not None
-        table = named(form)
-        if task := used().get(table.id):
+        assert workspace is not None
+        table, use, *_rest = named(form)
+        if use is not None and use.kind == JOB:
             remedy = "End the participation on the question's page first, or wait for the answer."
-            raise FabricFLError(f"{table.name} is used for {task}", code="FL-FILE-USED", remedy=remedy)
-        files.delete(table.id)
+            raise FabricFLError(f"{table.name} is used for {use.task}", code="FL-FILE-USED", remedy=remedy)
+        TableStore(workspace).delete(table.id)
         return ActionResult(f"{table.name} is deleted from this computer.", None)
 
     def forget(own: Organisation, form: FormFields) -> ActionResult[None]:
@@ -154,8 +162,8 @@ def data_routes(
             )
         return actions.forget_patient(own.connected.ledger, own.private, form.text("name"))
 
-    def local_key(_: Request) -> Hashable:
-        return tables(), *(tuple(tasks.items()) for tasks in (used(), paused(), drafted()))
+    def local_key(request: Request) -> Hashable:
+        return tables(person(request)), copies()
 
     page = pages.route("/data", answer, local_key)
     # Users with only the role `READER` may see the consortium's results, but not this page.
@@ -164,7 +172,7 @@ def data_routes(
         Route("/data", for_role(staff_roles, page.endpoint, local=True)),
         buttons.route("/data/forget", Decision(DATA_MANAGER, forget), signs=False),
     ]
-    if files is not None:
+    if workspace is not None:
         routes.append(buttons.route("/data/declare", Decision(APPROVER, declare)))
         routes.append(buttons.route("/data/delete", Decision(DATA_MANAGER, delete), signs=False))
     return routes

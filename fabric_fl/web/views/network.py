@@ -8,13 +8,11 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.jobs.supervisor import JobStore
-from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
-from fabric_fl.reporting.actions import Button, retraction
-from fabric_fl.reporting.nextstep import opponents_of
 from fabric_fl.reporting.purpose import PurposeReport, purpose_report
 from fabric_fl.web import queries
 from fabric_fl.web.frame import Pages
+from fabric_fl.web.queries.votes import TOKENS, OpenVote, open_votes
 from fabric_fl.web.rendering import Page
 from fabric_fl.web.state import Service
 
@@ -51,12 +49,8 @@ class TokensPage(Page):
 
     it: queries.Market
     """Balances, prices, orders and offers."""
-    opponents: dict[str, tuple[str, ...]]
-    """The organisations that have voted against each request for new tokens, by its ID."""
-    refused: frozenset[str]
-    """The IDs of the requests that so many members oppose that the rest are no majority."""
-    retractions: dict[str, tuple[str, tuple[Button, ...]]]
-    """The command and the button that withdraw each of your votes for new tokens, by the request's ID."""
+    votes: tuple[OpenVote, ...]
+    """The undecided votes on new tokens, orders and offers."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -84,16 +78,7 @@ def network_routes(service: Service, pages: Pages, jobs: JobStore | None = None)
         return TodoPage(it=queries.duties(snapshot, caller), steps=queries.steps(snapshot, caller, paused(request)))
 
     def tokens(snapshot: Snapshot, _: Request) -> Page:
-        it = queries.market(snapshot)
-        own = (issue["request_id"] for issue in it.issues if caller.msp_id in issue["votes"])
-        ledger = mirrored_ledger(snapshot)
-        opponents = {issue["request_id"]: opponents_of(ledger, issue["request_id"]) for issue in it.issues}
-        return TokensPage(
-            it=it,
-            opponents=opponents,
-            refused=frozenset(request for request, against in opponents.items() if _is_refused(ledger, against)),
-            retractions={request: retraction(request) for request in own},
-        )
+        return TokensPage(it=queries.market(snapshot), votes=open_votes(snapshot, caller.msp_id, TOKENS))
 
     def purpose(snapshot: Snapshot, request: Request) -> Page:
         return PurposePage(it=purpose_report(mirrored_ledger(snapshot, caller), request.path_params["purpose"]))
@@ -104,8 +89,3 @@ def network_routes(service: Service, pages: Pages, jobs: JobStore | None = None)
         pages.route("/tokens", tokens),
         pages.route("/purposes/{purpose}", purpose),
     ]
-
-
-def _is_refused(ledger: FLLedger, opponents: tuple[str, ...]) -> bool:
-    members = ledger.consortium()
-    return not members.is_majority(each for each in members.organisations if each not in opponents)

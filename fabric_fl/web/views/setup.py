@@ -130,7 +130,7 @@ def _people_from_form(form: Mapping[str, str], *, is_approved: bool) -> list[tup
     """
     people: dict[str, tuple[str, list[str]]] = {}
     for name, role in ((form.get(each, "").strip(), role) for each, role in _ROLES.items()):
-        if name and (is_approved or role != APPROVER):
+        if name:
             people.setdefault(checked_name(name).casefold(), (checked_name(name), []))[1].append(role)
     approver = next((person for person in people.values() if APPROVER in person[1]), None)
     if is_approved and approver is None:

@@ -45,7 +45,7 @@ class PeoplePage(NonRefreshingPage):
     """All who were invited."""
     log: Sequence[Mapping[str, str]]
     """The newest lines of the log, the last one first."""
-    may: Mapping[str, str]
+    duties: Mapping[str, str]
     """What each role may do."""
     days: int
     """How long an invitation is valid."""
@@ -81,7 +81,7 @@ def people_routes(
         shown = PeoplePage(
             colleagues=authenticator.users.colleagues(),
             log=authenticator.users.log_entries(_LOGGED),
-            may=MAY,
+            duties=MAY,
             days=INVITATION_SECONDS // 86400,
             link=origin + invitation_path(new[1]) if new else "",
             new=new[0] if new else None,

@@ -34,7 +34,7 @@ from fabric_fl.web.rendering import NonRefreshingPage
 from fabric_fl.web.state import Service
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.isolated import run_in_subprocess
-from fabric_fl.workspace.saved_mappings import ChoiceStore, TableChoice
+from fabric_fl.workspace.saved_mappings import CHECK_SUFFIX, ChoiceStore, TableChoice
 from fabric_fl.workspace.table_store import FileRefused, StoredTable, TableStore
 from fabric_fl.workspace.users import APPROVER, DATA_MANAGER
 from fabric_fl.workspace.validation_store import StoredValidation, ValidationStore
@@ -95,10 +95,10 @@ class _LocalValidation:
 
     def choice(self, name: str) -> TableChoice:
         """Return the table and column mapping with which a task's model is validated."""
-        return self._choices.of(f"{name}/check")
+        return self._choices.of(name + CHECK_SUFFIX)
 
     def choose(self, name: str, choice: TableChoice) -> None:
-        self._choices.save(f"{name}/check", choice)
+        self._choices.save(name + CHECK_SUFFIX, choice)
 
     def model_of(self, name: str) -> tuple[Task, Model, str]:
         """Return a task, its recommended model, and a sentence on the organisations that have validated that model."""

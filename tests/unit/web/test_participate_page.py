@@ -167,7 +167,7 @@ def test_saved_answers_apply_to_the_next_table(pages):
     (pages.taking.workspace.jobs / "stroke.match").unlink()  # as for a new question
     text = visitor.drop(patients())
 
-    assert "Your table fits. 79 of 80 records have all required values." in text
+    assert "Your table fits. 79 of 80 records are used." in text
     assert "“entf.” counts as missing. Change" in text
     text = visitor.post(PAGE, **visitor.fields(undo="missing.entf."))
     assert "“entf.” in “Alter” is not a number." in text
@@ -190,7 +190,7 @@ def test_corrected_file_keeps_the_earlier_answers(tmp_path):
 
         text = visitor.drop(patients().replace(b"entf.", b"61"), name="Liste-neu.csv")
 
-        assert "80 of 80 records have all required values." in text
+        assert "80 of 80 records are used." in text
 
         text = visitor.drop(patients("Ausgang"), name="andere.csv")  # another table is another matter
 
@@ -389,7 +389,7 @@ def test_a_paused_task_is_listed_with_its_way_back(tmp_path, task):
         for path in paths:
             assert "paused" in visitor.read(path), path
             assert f'href="{part}">Resume</a>' in visitor.page, path
-        assert f"{task} paused the question has ended" in visitor.read("/data")
+        assert f"{task} paused when the question ends" in visitor.read("/data")
 
         jobs.begin(task, ["--data", "x"], file=file)
         assert not any("paused" in visitor.read(path) for path in paths)

@@ -96,7 +96,7 @@ ROUTES = {
     "POST /decide/revoke": APPROVER,
     "POST /decide/set_budget": APPROVER,
     "GET /members/asks/{who}": READS,
-    "GET /members/invite": READS,
+    "GET /members/invite": ADMINISTRATOR | LOCAL,
     "POST /members/asks": ADMINISTRATOR,
     "POST /members/invite": ADMINISTRATOR,
     "POST /decide/admit": ADMINISTRATOR,

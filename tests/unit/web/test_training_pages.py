@@ -291,7 +291,7 @@ def test_home_lists_payments_of_all_kinds_in_the_order_in_which_they_were_made(t
 
 def test_a_consortium_without_tokens_is_told_how_to_issue_them(pages, tmp_path):
     with serving(Consortium(), tmp_path) as empty:
-        assert "a majority of the consortium runs fabric-fl tokens issue" in read(empty, "/tokens")
+        assert "A majority of the members can issue some" in read(empty, "/tokens")
     assert "No tokens have been issued" not in read(pages, "/tokens")
 
 

@@ -27,7 +27,7 @@ MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 PACKAGES = ("asyncio", "email", "logging")
 NAMES = ("North", "South", "East")
 ROUNDS, BATCH, EXAMPLES, HELD_OUT, TOKENS, RATE = 5, 8, 48, 80, 20, 2e-4
-RUNS: dict[int, dict[str, Any]] = {32: {}, 16: {"masking": {"groups": 1}}, 8: {}}
+RUNS: dict[int, dict[str, Any]] = {32: {"masking": False}, 16: {"masking": {"groups": 1}}, 8: {"masking": False}}
 ALLOWED = 0.01
 """By how much of the loss with 32 bits the others may differ."""
 

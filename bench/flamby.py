@@ -125,6 +125,7 @@ def accuracy(network: fl.LocalNetwork, name: str, seed: int, data: tuple[dict[st
         server=strategy.server,
         aggregation={"rule": "none"},
         scoring={"rule": "none"},
+        masking=False,
         seed=seed,
     )
     trained = network.train(task, train, model=net, fit=fit, progress=False).model

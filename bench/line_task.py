@@ -96,7 +96,7 @@ def running(
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-", ignore_cleanup_errors=True)))
         network = stack.enter_context(fl.local_network([f"Org {number}" for number in numbers], directory=folder))
         creator = network["Org 1"]
-        fields = {"k": len(lines), "min_updates": len(lines), "scoring": {"rule": "none"}, **fields}
+        fields = {"k": len(lines), "min_updates": len(lines), "scoring": {"rule": "none"}, "masking": False, **fields}
         for number in numbers:
             real_updates.record(folder / f"org{number}", number, optimiser)
         creator.create_task(TASK, fl.weights_of(real_updates.initial(folder / "org1", weights)), **fields)
@@ -159,7 +159,13 @@ def main(folder: str, weights: str) -> None:
     """Take part in the task, and print its notices to stderr."""
     with fl.connect(folder, on_wait=lambda notice: print(f"{Path(folder).name}: {notice}", file=sys.stderr)) as me:
         model = real_updates.initial(Path(folder), int(weights))
-        me.train(TASK, list(range(100)), model=model, fit=lambda model, _: real_updates.replay(Path(folder), model))
+        me.train(
+            TASK,
+            list(range(100)),
+            model=model,
+            fit=lambda model, _: real_updates.replay(Path(folder), model),
+            accept="plain-updates",
+        )
 
 
 if __name__ == "__main__":

@@ -44,9 +44,9 @@ def measure(rounds: int = ROUNDS) -> list[Result]:
     """Compare a task that has had `rounds` rounds with a new one: the time of a round, and of reading the results."""
     own = {"model": lambda: [np.zeros(_FEATURES)], "fit": _fit, "evaluate": _evaluate}
     kinds = {
-        "with scores": _Kind(describe_mlp([_FEATURES, 1]), {}, {}),
+        "with scores": _Kind(describe_mlp([_FEATURES, 1]), {"masking": False}, {}),
         "masked": _Kind(describe_mlp([_FEATURES, 1]), {"masking": {"groups": 1}}, {}),
-        "own code": _Kind(fl.weights_of([np.zeros(_FEATURES)]), {}, own),
+        "own code": _Kind(fl.weights_of([np.zeros(_FEATURES)]), {"masking": False}, own),
     }
     results = []
     for name, kind in kinds.items():

@@ -131,7 +131,7 @@ def _train_small_task(network: LocalNetwork, name: str) -> None:
 
 def _create(network: LocalNetwork, name: str, **fields: Any) -> None:
     initial = fl.weights_of(_model, local=["bias"])
-    network[_NAMES[0]].create_task(name, initial, purpose=_PURPOSE, patience_s=3600, **fields)
+    network[_NAMES[0]].create_task(name, initial, purpose=_PURPOSE, patience_s=3600, masking=False, **fields)
 
 
 def _data(seed: int = 0) -> dict[str, tuple[np.ndarray, np.ndarray]]:

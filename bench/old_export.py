@@ -71,7 +71,7 @@ def _train(home: Path) -> None:
     """Run the task on a new network, and stop that."""
     x = np.random.default_rng(0).normal(size=(300, 4))
     with fl.local_network(_NAMES, directory=home) as network:
-        network[_NAMES[0]].create_task(_TASK, describe_mlp([4, 1]), rounds=_ROUNDS)
+        network[_NAMES[0]].create_task(_TASK, describe_mlp([4, 1]), rounds=_ROUNDS, masking=False)
         network.train(_TASK, {name: (x[n::3], x[n::3, 0] > 0) for n, name in enumerate(_NAMES)}, progress=False)
 
 

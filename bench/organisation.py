@@ -39,7 +39,7 @@ def main() -> None:
         print(json.dumps({"ready": True}), flush=True)
         for line in sys.stdin:
             steps.clear()
-            model = me.run(json.loads(line)["task"])
+            model = me.run(json.loads(line)["task"], accept="plain-updates")
             print(json.dumps({"digest": model.digest, "steps": steps}), flush=True)
 
 

@@ -40,7 +40,7 @@ def main(engine: str, count: int, block_ms: int, rounds: int) -> None:
         local = fl.local_network(list(data), tokens=_TOKENS, engine=engine)
     with local:
         fields = {"k": count, "min_updates": count, "patience_s": _PATIENCE_S, "seed": 0, "budget": _TOKENS}
-        local["Shop 0"].create_task("tiny", describe_mlp(_LAYERS), rounds=rounds, **fields)
+        local["Shop 0"].create_task("tiny", describe_mlp(_LAYERS), rounds=rounds, masking=False, **fields)
         _answer(profile=str(started[0].profiles()[0]), package=fl.__path__[0])
         if sys.stdin.readline():
             local.train("tiny", data, holdout=0.3, progress=False)

@@ -94,7 +94,7 @@ def measure(kind: str, weights: int, rounds: int, members: int) -> list[results.
         network = stack.enter_context(fl.local_network(names, directory=folder))
         creator = network[names[0]]
         settings = {"validators": [names[0]], "min_updates": members, "horizon_rounds": 2, "patience_s": 3600}
-        creator.create_task(_TASK, fl.weights_of(_CODES[kind](weights).model), rounds=rounds, **settings)
+        creator.create_task(_TASK, fl.weights_of(_CODES[kind](weights).model), rounds=rounds, masking=False, **settings)
         jobs = [stack.enter_context(Child(__spec__.name, "--job")) for _ in names]
         for number, (job, name) in enumerate(zip(jobs, names, strict=True)):
             job.send(profile=os.fspath(network[name].profile), number=number, kind=kind, weights=weights)
@@ -115,7 +115,9 @@ def _take_part(profile: str, number: int, kind: str, weights: int) -> int:
     scoring = {} if number else {"holdout": code.holdout, "evaluate": code.evaluate, "loss": code.loss}
     with fl.connect(profile) as me:
         before = peak_memory()
-        me.train(_TASK, [number] * 100, model=code.model, fit=code.fit, progress=False, **scoring)
+        me.train(
+            _TASK, [number] * 100, model=code.model, fit=code.fit, progress=False, accept="plain-updates", **scoring
+        )
     return peak_memory() - before
 
 

@@ -73,7 +73,7 @@ def accuracies(network: fl.LocalNetwork, name: str, images: Array, shares: list[
         fields: dict[str, Any] = USUAL | setting | {"training": TRAINING | setting.get("training", {}), "seed": seed}
         described = describe_mlp([64, 32, 10], "sparse_categorical_crossentropy", seed)
         model = {"from": f"{name}-{fields.pop('from')}"} if "from" in fields else described
-        network[NAMES[0]].create_task(f"{name}-{number}", model, **fields)
+        network[NAMES[0]].create_task(f"{name}-{number}", model, masking=False, **fields)
         committed = network.train(f"{name}-{number}", data).committed
         right = [network[each].predict(committed, x).argmax(axis=1) == y for each, (x, y) in held_out.items()]
         measured.append(float(np.concatenate(right).mean()))

@@ -33,7 +33,7 @@ class Client:  # or a subclass of flwr.client.NumPyClient
 clients = {name: Client(x[n:450:3], y[n:450:3]) for n, name in enumerate(["North", "South", "East"])}
 with fl.local_network(list(clients)) as network:
     initial = [np.zeros((1, 30)), np.zeros(1)]
-    network["North"].create_task("cancer", fl.weights_of(initial), rounds=3, masking=True)
+    network["North"].create_task("cancer", fl.weights_of(initial), rounds=3)
     result = network.train("cancer", client=clients)
 
 slopes, intercept = result.model

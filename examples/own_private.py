@@ -32,7 +32,7 @@ print(check_private_loop(net, data["North"], fit=fit))
 
 with fl.local_network(names) as network:
     network.declare("care", data, epsilon=3)
-    private = {"purpose": "care", "privacy": {"epsilon": 3}, "masking": True}
+    private = {"purpose": "care", "privacy": {"epsilon": 3}}
     network["North"].create_task("cancer", fl.weights_of(net), scoring={"rule": "none"}, **private)
     result = network.train("cancer", data, model=net, fit=fit)
 

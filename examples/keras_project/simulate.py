@@ -9,7 +9,6 @@ names = ["North", "South", "East"]
 data = {name: load(part) for part, name in enumerate(names)}
 
 with fl.local_network(names, tokens=900) as network:
-    # The task is not masked, so that each organisation gets its own score.
     network["North"].create_task("digits", fl.weights_of(build), rounds=3, budget=900)
     result = network.train("digits", data, holdout=0.2, model=build, fit=fit, evaluate=evaluate)
 

@@ -18,7 +18,7 @@ task, data = arguments.task, load(arguments.part)
 
 with fl.connect(arguments.profile) as me:
     if arguments.create:  # Masks hide each organisation's update from the others.
-        me.create_task(task, fl.weights_of(build), rounds=3, masking=True)
+        me.create_task(task, fl.weights_of(build), rounds=3)
     result = me.train(task, data, holdout=0.2, model=build, fit=fit, evaluate=evaluate, wait=True)
     file = result.save(f"{task}-{arguments.part}.safetensors")
 

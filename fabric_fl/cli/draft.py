@@ -254,6 +254,7 @@ def _task_yaml(target: str, trainers: tuple[str, ...], population: Population | 
         lines.append(f"trainers: {UNANSWERED}  # names as registered, such as [City Hospital, Clinic 2, Clinic 3]")
     if trainers and len(trainers) < _MIN_MASKED_TRAINERS:
         lines.append("# two cannot hide their updates: of a sum, each knows the other's part; nobody reads data")
+        lines.append("# masking: false  # remove the first # if you accept that")
     else:
         lines.append("masking: true  # no single organisation can read another's update")
     if population is not None:

@@ -15,7 +15,7 @@ def own_messages_error() -> FlowerAppError:
     """Return the error for a ServerApp that does not leave its messages to a strategy's `start`."""
     return FlowerAppError(
         "the ServerApp sends its own messages or runs a workflow, and a task can express only a strategy's `start`",
-        remedy="In place of SecAgg+, call a strategy's `start` and pass `--masked`. For queries, survival curves, "
+        remedy="In place of SecAgg+, call a strategy's `start`: masks are the default. For queries, survival curves, "
         "trees and vertical learning, see `fabric-fl docs statistics` and `fabric-fl docs crossing`.",
     )
 

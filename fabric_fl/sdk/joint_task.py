@@ -10,6 +10,7 @@ from typing import Any
 
 import numpy as np
 
+from fabric_fl._util.waivers import PLAIN_UPDATES, waived
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs import workflow
@@ -86,7 +87,7 @@ class JointTask:
         # All must attest, because an organisation's metrics reach the ledger only with its attestation.
         members = {"trainers": trainers, "validators": trainers, "q": len(trainers)}
         given = {"id": self.id, **members, "purpose": self.purpose}
-        draft = draft_of(describe(existing, len(trainers)), {**given, "masking": self.masking or None, **fields})
+        draft = draft_of(describe(existing, len(trainers)), {**given, "masking": self.masking, **fields})
         if existing is not None:
             if (existing.masking is not None) != self.masking:
                 raise self.conflict("is not masked" if self.masking else "is masked")
@@ -120,7 +121,8 @@ class JointTask:
             FabricFLError: The job was stopped, or the task cancelled, before it had a result (FL-TASK-ENDED).
         """
         part = Participation(self.member, trainer, DataIdentity(Sources(data), self.member.private))
-        model = workflow.run(part, task.id, self.options)
+        agreed = () if self.masking else (PLAIN_UPDATES,)  # The call itself says `masking=False`.
+        model = workflow.run(part, task.id, replace(self.options, accept=(*waived(self.options.accept), *agreed)))
         if model.number < task.rounds:
             raise FabricFLError(
                 f"{task.id} has no result, because "

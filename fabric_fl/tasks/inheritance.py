@@ -41,7 +41,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
         turned_off: Fields that the new task must not have.
     """
     record = inheritable_fields(earlier)
-    changed = {*given, *turned_off}
+    changed = {*given, *(name for name in turned_off if record.get(name) is not None)}
     names = [name for name in record if name not in (*_OF_THE_SAME_WORK, *_DEPENDENT)]
     if "privacy" in given and earlier.privacy is None:  # An inherited norm limit would leave no room for noise.
         names.remove("aggregation")

@@ -322,6 +322,7 @@ def to_zip(draft: TaskDraft) -> bytes:
     written.setdefault("start", "at once")
     written.pop("unit", None)  # It follows from the schema.
     if "masking" not in written:
+        written["masking"] = False
         written.setdefault("sending", "in two steps")
     if "stop" in written:
         written["stop"] = as_written(written["stop"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import logging
 import os
 import shutil
 import subprocess
@@ -68,7 +67,6 @@ def _run_isolated() -> int:
 def _run(options: argparse.Namespace) -> int:
     if os.getppid() != 1:
         raise SystemExit("--isolated-in is only for a run in its own namespaces: leave it out.")
-    logging.getLogger("fabric_fl").setLevel(logging.ERROR)  # Each task would be said to be unmasked, for example.
     for command in _INTERFACES:
         subprocess.run(["ip", *command.split()], check=True)
     subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=700", "tmpfs", options.isolated_in], check=True)

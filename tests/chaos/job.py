@@ -64,9 +64,8 @@ def main(profile: str, company: int, task: str, folder: Path) -> None:
     try:
         with fl.connect(profile, on_step=on_step, on_wait=say) as me:
             holdout = records_of(company, held_out=True)
-            result = me.train(
-                task, records_of(company), holdout=holdout, model=initial_model(), fit=fit, evaluate=evaluate
-            )
+            own = {"model": initial_model(), "fit": fit, "evaluate": evaluate}
+            result = me.train(task, records_of(company), holdout=holdout, accept="plain-updates", **own)
             print(RESULT, result.digest, flush=True)
     except Exception as error:
         print(ERROR if isinstance(error, fl.FabricFLError) else BARE_ERROR, repr(error), flush=True)

@@ -53,7 +53,7 @@ def measure(companies: Companies, logs: Path) -> Iterator[str]:
     for case in CASES:
         for run in range(1, case.runs + 1):
             fault = Fault(case.kind, _arrange(companies, case), case.what)
-            settings = {"rounds": 2, "budget": 600, "patience_s": PATIENCE_S}
+            settings = {"rounds": 2, "budget": 600, "patience_s": PATIENCE_S, "masking": False}
             schedule = Schedule(f"{case.name}-{run}", settings, (Burst(COMPANIES, "committed", 1, (fault,)),))
             before = companies.restarts_of_stalled_peers()
             outcome = History(companies, schedule, logs).run()

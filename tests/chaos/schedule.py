@@ -69,11 +69,11 @@ def draw_schedule(seed: int) -> Schedule:
     draw = random.Random(seed)
     settings = _draw_settings(draw)
     if seed % _RESTART_EVERY == 0:
-        settings.pop("masking", None)
+        settings["masking"] = False
         return Schedule(f"seed-{seed}", settings, (_draw_awaited_restart(draw),))
     bursts = [_draw_burst(draw, number) for number in sorted(draw.sample((1, 2, 3), draw.choice((1, 2))))]
     # A masked task waits for every member. In the first round, only the creator may have the initial model.
-    if "masking" not in settings and bursts[-1].round > 1 and draw.random() < 0.5:
+    if settings.get("masking") is False and bursts[-1].round > 1 and draw.random() < 0.5:
         first, *others = bursts[-1].faults
         if first.company is not None:
             bursts[-1] = replace(bursts[-1], faults=(replace(first, lasts_s=None), *others))
@@ -82,7 +82,8 @@ def draw_schedule(seed: int) -> Schedule:
 
 def _draw_settings(draw: random.Random) -> dict[str, Any]:
     settings: dict[str, Any] = {"rounds": 4, "budget": draw.choice((0, 600, 997)), "patience_s": PATIENCE_S}
-    settings |= draw.choice(({}, {}, {"masking": True}, {"k": 2}, {"sending": "in two steps"}))
+    if draw.random() < 0.4:
+        settings |= {"masking": False} | draw.choice(({}, {"k": 2}, {"sending": "in two steps"}))
     if draw.random() < 0.3:
         settings["server"] = {"step": "fedavgm", "momentum": 0.5}
     return settings

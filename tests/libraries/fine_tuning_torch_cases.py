@@ -47,7 +47,7 @@ def in_training_mode(net, job):
 
 
 def codes(caplog):
-    return re.findall(r"FL-WARN-(?!NOT-MASKED)[A-Z-]+", caplog.text)
+    return re.findall(r"FL-WARN-[A-Z-]+", caplog.text)
 
 
 def after_train(net, job):

@@ -47,7 +47,7 @@ def weights(net):
 
 
 def codes(caplog):
-    return [record.code for record in caplog.records if record.code != "FL-WARN-NOT-MASKED"]
+    return [record.code for record in caplog.records]
 
 
 @pytest.fixture

@@ -9,6 +9,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+from agreeing import Agreeing
 from organisations import ORGANISATIONS, Consortium, task_specification, trainer
 
 from fabric_fl import Participant
@@ -43,7 +44,7 @@ class Tasks:
     def participant(self, msp_id: str, **changes: Any) -> Participant:
         """Connect an organisation, with its own data where no other trainer is passed."""
         own = {"trainer": trainer(ORGANISATIONS.index(msp_id))}
-        return Participant.connect(self.folder(msp_id), **(own | changes))
+        return Agreeing.connect(self.folder(msp_id), **(own | changes))
 
     @contextmanager
     def running(self, task: str, *msp_ids: str) -> Iterator[None]:

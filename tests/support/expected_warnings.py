@@ -4,27 +4,10 @@ import re
 
 from fabric_fl.notices.codes import GROUPS
 
-_WITHOUT_MASKS = (
-    "early-stopping/stop.py",
-    "examples/digits.py",
-    "examples/flower_script.py",
-    "examples/own_keras.py",
-    "examples/own_loop.py",
-    "examples/own_pytorch.py",
-    "existing-channel/create.py",
-    "models/digits.py",
-    "own-algorithm/neighbours.py",
-    "own-algorithm/with_rule.py",
-    "own-code/digits.py",
-    "own-code/wine.py",
-    "study-rules/simulate.py",
-    "tutorial-keras/create.py",
-    "tutorial-pytorch/simulate.py",
-    "verification/evidence.py",
-)
-EXPECTED = {program: {"NOT-MASKED"} for program in _WITHOUT_MASKS} | {
-    "examples/fashion.py": {"NOT-MASKED", "EQUAL-RECORDS"},  # The test's made-up images repeat.
-    "guard/unscaled.py": {"NOT-MASKED", "LEFT-OUT"},
+EXPECTED = {
+    "examples/digits.py": {"EQUAL-PAYMENTS"},
+    "examples/fashion.py": {"EQUAL-RECORDS"},  # The test's made-up images repeat.
+    "guard/unscaled.py": {"LEFT-OUT"},
     "mistakes/mistake.py": {"MISFIT"},
     "tutorial-keras/mistake.py": {"HARMFUL", "MISFIT"},
 }

@@ -13,6 +13,7 @@ from typing import Any
 
 import faults
 import numpy as np
+from agreeing import Agreeing
 from devnet_tasks import Tasks
 from fault_rows import LIAR, OTHERS, Fault
 from organisations import ORGANISATIONS, task_specification, trainer
@@ -69,7 +70,7 @@ class Trial:
     def participant(self, msp_id: str) -> Participant:
         lie = self.fault.lies.get(msp_id, {})
         others = self.stores | ({LIAR: self.seen[msp_id]} if msp_id in self.seen else {})
-        kind = faults.Forger if "forge" in lie else Participant
+        kind = faults.Forger if "forge" in lie else Agreeing
         worker: Any = faults.WrongSum(self._worker, lie["times"]) if "times" in lie else self._worker
         made = kind(
             msp_id,

@@ -36,7 +36,9 @@ def evaluate(model, data):
 
 
 def create(network, **fields):
-    network["North"].create_task("t", fl.weights_of(initial()), **{"rounds": 4, "min_updates": 3} | fields)
+    network["North"].create_task(
+        "t", fl.weights_of(initial()), **{"rounds": 4, "min_updates": 3, "masking": False} | fields
+    )
 
 
 def train(network, task="t", *, east=None, east_fit=fit, **options):

@@ -11,6 +11,7 @@ from typing import Any, Literal
 
 import numpy as np
 import specifications
+from agreeing import Agreeing
 from processor import patience_s
 from waiting import wait_for
 
@@ -130,7 +131,7 @@ class Consortium:
             if on_step is not None:
                 on_step(step, task, number)
 
-        return Participant(
+        return Agreeing(
             msp_id,
             ledger or self.ledgers[msp_id],
             private=self.folder / msp_id / "private",

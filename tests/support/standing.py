@@ -26,7 +26,7 @@ from hlf.osutil.ports import free_ports
 COMMAND = Path(sys.executable).with_name("fabric-fl")
 SERVICE = [sys.executable, "-m", "fabric_fl.network.systemd"]
 ENTRY = "{data: data.npz, creators: [Org1MSP], privacy: plain}"
-_FIELDS = {"rounds": 2, "budget": 0, "patience_s": 600}
+_FIELDS = {"rounds": 2, "budget": 0, "patience_s": 600, "masking": False}
 _STAND_INS = {
     "sudo": '[ "$1" != -n ] || shift; exec "$@"',
     "install": 'cp "$3" "$HOME/unit"',

@@ -41,7 +41,7 @@ def test_only_one_company_keeps_its_fault_and_none_in_a_masked_task():
     for schedule in map(draw_schedule, range(500)):
         lasting = [fault for fault in faults_of(schedule) if fault.lasts_s is None]
 
-        assert len(lasting) <= ("masking" not in schedule.settings)
+        assert len(lasting) <= (schedule.settings.get("masking") is False)
         assert all(fault.company for fault in lasting)
 
 

@@ -21,7 +21,7 @@ from fabric_fl.ledger.exposure.consent import (
     sentences,
 )
 from fabric_fl.ledger.exposure.differencing import ExposedUpdate, ExposureError
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, has_masked_relative, is_analysis
+from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_analysis, is_compared
 from fabric_fl.ledger.exposure.populations import population_in
 from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.ledger.sent_updates import has_update
@@ -38,7 +38,7 @@ class ConsentCheck:
 
     A training task is checked when all have joined, because only then are their weights known. This organisation's
     consent comes from the job's option `accept`. The job waits for that of another trainer, and stops without that of a
-    member that does not train. A simulation compares no plain tasks, and there `accept` speaks for all.
+    member that does not train. A simulation compares only analyses, and there `accept` speaks for all.
     """
 
     def __init__(self, context: JobContext) -> None:
@@ -102,13 +102,9 @@ class ConsentCheck:
         self._has_passed = not self._awaited
         return self._has_passed
 
-    @property
-    def _compares_plain(self) -> bool:
-        return not self._context.organisation.is_simulated
-
     def _is_compared(self) -> bool:
-        ledger, task = self._context.ledger, self._context.task
-        return task.masking is not None or (self._compares_plain and has_masked_relative(ledger, task))
+        context = self._context
+        return is_compared(context.ledger, context.task, compares_training=not context.organisation.is_simulated)
 
     def _read_answers(self, awaited: Sequence[str] | None = None) -> object:
         """Return whatever on the ledger can end a wait for these trainers, by default for those awaited now."""
@@ -121,7 +117,7 @@ class ConsentCheck:
         """Return the other trainers whose consent is missing, and raise ExposureError for any other missing one."""
         context, task, me = self._context, self._context.task, self._context.msp_id
         same_populations = Patients.as_answered(population_in(task), context.private).same_populations
-        others = MaskedTasks.begun(context.ledger, same_populations, compares_plain=self._compares_plain)
+        others = MaskedTasks.begun(context.ledger, same_populations)
         senders = None
         if task.masking is None:
             self.announce_plain_update()

@@ -23,8 +23,8 @@ class TrainerCheck:
     """The checks of one job's trainer.
 
     Attributes:
-        selection: Chooses the records to train on; None if all are used.
-        repetition: Chooses them for a trainer that `selection` cannot ask, unless the job is simulated.
+        selection: Chooses the records to train on; None if all are used, as in a simulation.
+        repetition: Chooses them for a trainer that `selection` cannot ask.
         copies: Finds copies of records in a task with noise.
     """
 
@@ -32,12 +32,10 @@ class TrainerCheck:
         self._context = context
         self._has_passed = False
         self.copies = CopyCheck(context)
-        is_filtered = filters_examples(context.task)
+        is_filtered = filters_examples(context.task) and not context.organisation.is_simulated
         self.selection = ExampleFilter(context.training, context.trainer, context.private) if is_filtered else None
         is_own = is_filtered and context.task.model.kind != EVALUATION and abilities(context.trainer).select is None
-        self.repetition = (
-            RepetitionCheck(context, consent) if is_own and not context.organisation.is_simulated else None
-        )
+        self.repetition = RepetitionCheck(context, consent) if is_own else None
 
     def check_once(self, model: ModelBlob) -> None:
         """Raise an error if the trainer or its data do not fit the task and this model, unless they have passed."""

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from fabric_fl.jobs.exit_status import clear_exit_status, read_exit_status
+from fabric_fl.jobs.preconditions import AGREED_VARIABLE
 from fabric_fl.jobs.standing.agreement import Agreement
 from fabric_fl.jobs.supervisor import RUN_COMMAND, Backoff
 from fabric_fl.ledger.older_contracts import ContractTooOldError
@@ -137,6 +138,7 @@ class AssignedJob:
         # A program's `python` and `fabric-fl` are this installation's, even in a service that has only systemd's PATH.
         path = os.pathsep.join([str(Path(sys.executable).parent), os.environ.get("PATH", os.defpath)])
         environment = {**os.environ, "PATH": path, "FABRIC_FL_PROFILE": str(launch.profile), TASK_VARIABLE: self._task}
+        environment[AGREED_VARIABLE] = self._task
         process = child_process.start(launch.command, cwd=launch.folder, env=environment, as_group=True)
         self._backoff.began, self._backoff.process = self._clock(), process
         logger.info("The job for %s has started as process %d.", self._task, process.pid)

@@ -29,6 +29,7 @@ max_examples: 1000
 scoring: {rule: standing}
 sending: in two steps
 budget: 900
+masking: false
 horizon_rounds: 10
 """
 AGGREGATE, NONCE = aggregate_digest(b"\0" * 8), "1" * 64

@@ -28,6 +28,7 @@ training: {optimizer: sgd, learning_rate: 0.1, epochs: 1, batch_size: 16}
 server: {step: fedavg, learning_rate: 1}
 quantisation: {f: 24, bound: 1073741824}
 max_examples: 100
+masking: false
 budget: 900
 horizon_rounds: 5
 """

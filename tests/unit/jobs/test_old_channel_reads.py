@@ -26,7 +26,7 @@ def model():
 
 def train(me, name, rounds, initial=None, **fields):
     initial = initial or fl.weights_of(model, local=["head"])
-    me.create_task(name, initial, rounds=rounds, purpose="study", scoring={"rule": "none"}, **fields)
+    me.create_task(name, initial, masking=False, rounds=rounds, purpose="study", scoring={"rule": "none"}, **fields)
     newest = me.ledger.newest_declaration(me.msp_id, "study").number
     me.train(name, (DATA[0] + newest - 1, DATA[1]), model=model, fit=add_one, progress=False)
 

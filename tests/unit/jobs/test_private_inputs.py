@@ -33,7 +33,7 @@ def test_a_second_masked_task_uses_new_records_only_if_they_are_enough_to_hide_e
     others = {name: patients(number) for number, name in enumerate(NAMES[1:], 1)}
     model = describe_mlp([4, 1], loss="binary_crossentropy", seed=0)
 
-    with network_in_memory(tmp_path, []) as network:
+    with network_in_memory(tmp_path, [], is_simulated=False) as network:
 
         def digest(task, count):
             network["North"].create_task(task, model, masking={"groups": 1}, rounds=1, seed=1)

@@ -172,7 +172,9 @@ def test_retention_keeps_a_blob_that_another_task_refers_to(consortium):
 @pytest.mark.parametrize("stored", ["as written", "missing", "damaged"])
 def test_retention_keeps_the_models_of_an_ended_task_that_computed_the_same(tmp_path, stored):
     def train(name, rounds):
-        me.create_task(name, fl.weights_of(zeros), rounds=rounds, horizon_rounds=1, scoring={"rule": "none"})
+        me.create_task(
+            name, fl.weights_of(zeros), masking=False, rounds=rounds, horizon_rounds=1, scoring={"rule": "none"}
+        )
         me.train(name, DATA, model=zeros, fit=add_one, progress=False)
 
     with lone_participant(tmp_path) as me:

@@ -21,6 +21,8 @@ NOTE = "By default, only 8 of the 10 trainers train in each round. To have all t
 def test_the_creator_gets_a_note_only_if_the_default_leaves_trainers_out(count, fields, expected):
     trainers = [f"Org{number}MSP" for number in range(count)]
 
-    draft = draft_of(describe_mlp([2, 1], "mean_squared_error"), {"id": "t", "trainers": trainers, **fields})
+    draft = draft_of(
+        describe_mlp([2, 1], "mean_squared_error"), {"id": "t", "trainers": trainers, "masking": False, **fields}
+    )
 
     assert [note for note in draft.notes if note.code == "FL-NOTE-TURNS"] == expected

@@ -60,13 +60,13 @@ def test_only_a_changed_file_replaces_the_task_and_gets_the_newest_version(earli
     assert (cancelled, json.loads(new.model.architecture)["v"]) == ("stay", 3)
 
 
-def test_an_error_filter_stops_a_plain_analysis_before_its_counts(earlier, tmp_path, monkeypatch):
+def test_an_error_filter_stops_a_task_before_its_counts(earlier, tmp_path, monkeypatch):
     ledger, store, _ = earlier
-    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-NOT-MASKED")
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-SMALL-REWARDS")
     file = tmp_path / "stay.yaml"
-    file.write_text(file.read_text().replace("trees, rate: 0.3", "numpy-mlp") + "masking: {groups: 1}\n")
+    file.write_text(file.read_text().replace("trees, rate: 0.3", "numpy-mlp") + "budget: 0\n")
     checked_draft(ledger, CREATOR, read_task_file(file))
-    file.write_text(file.read_text().replace("{groups: 1}", "false"))
+    file.write_text(file.read_text().replace("budget: 0", "budget: 1"))
 
     with pytest.raises(WarningError):
         checked_draft(ledger, CREATOR, read_task_file(file))

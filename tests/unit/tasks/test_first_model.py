@@ -38,7 +38,7 @@ def task_file(folder, mean):
     (folder / "model.json").write_text(json.dumps({"class_name": "Sequential", "config": {"layers": [layer]}}))
     (folder / "initial.safetensors").write_bytes(describe_mlp([2, 1]).encoded()[1])
     model = "{kind: keras, architecture: model.json, loss: binary_crossentropy, initial: initial.safetensors}"
-    (folder / "task.yaml").write_text(f"id: study\ntrainers: [North]\nrounds: 1\nmodel: {model}\n")
+    (folder / "task.yaml").write_text(f"id: study\ntrainers: [North]\nmasking: false\nmodel: {model}\n")
     return str(folder / "task.yaml")
 
 

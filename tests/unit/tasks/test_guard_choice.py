@@ -48,12 +48,12 @@ def drafted(model=MODEL, **fields):
         (MODEL, {"guard": False}, False),
         (MODEL, {"masking": True}, True),
         (MODEL, {"masking": True, "max_examples": 1}, False),
-        (NETWORK, NOISE | {"masking": True}, False),
+        (NETWORK, NOISE, False),
         (ZEROS, {"masking": True}, "wide"),
         (MODEL, {"aggregation": {"rule": "none"}}, "wide"),
         (MODEL, {"aggregation": {"rule": "none"}, "guard": True}, True),
         (MODEL, {"config": {APP_DIGEST: "x"}}, False),
-        (NETWORK, NOISE, "wide"),
+        (NETWORK, NOISE | {"masking": False}, "wide"),
         (NETWORK, NOISE | {"guard": True}, True),
         (ZEROS, {}, "wide"),
         (ZEROS, {"bits": 8}, False),
@@ -87,22 +87,22 @@ def test_a_guard_that_cannot_work_is_rejected_with_the_reason(north, fields, mes
         north.create_task("never", MODEL, **fields)
 
 
-def task_file(folder, lines="", model=NETWORK, name="filed"):
+def task_file(folder, lines="", model=NETWORK, name="filed", **options):
     (folder / "model.json").write_text(model.architecture)
     (folder / "initial").write_bytes(encode(model.initial))
     files = {"kind": model.kind, "loss": model.loss, "architecture": "model.json", "initial": "initial"}
     (folder / "task.yaml").write_text(f"id: {name}\ntrainers: {TRAINERS}\nmodel: {json.dumps(files)}\n{lines}")
-    return read_task_file(folder / "task.yaml")
+    return read_task_file(folder / "task.yaml", **options)
 
 
 def test_a_task_file_decides_with_true_and_false_and_plain_brings_the_default_back(tmp_path):
-    def has_guard(lines, change=lambda draft: draft):
-        return "guard" in change(task_file(tmp_path, lines)).spec
+    def has_guard(lines, **options):
+        return "guard" in task_file(tmp_path, lines, **options).spec
 
     assert [has_guard(lines) for lines in ("", "guard: true", "guard: false", "guard: none")] == [1, 1, 0, 0]
     assert has_guard("masking: {groups: 1}")
-    assert has_guard("masking: {groups: 1}", lambda draft: draft.plain())
-    assert not has_guard("masking: {groups: 1}\nguard: false", lambda draft: draft.plain())
+    assert has_guard("masking: {groups: 1}", plain=True)
+    assert not has_guard("masking: {groups: 1}\nguard: false", plain=True)
 
 
 def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_path):
@@ -121,7 +121,7 @@ def test_a_task_that_replaces_another_measures_its_own_first_model(north, tmp_pa
 
 
 def test_an_error_about_the_first_model_comes_before_the_replaced_task_is_cancelled(north, tmp_path):
-    replace_task(north.ledger, north._member.store, north.msp_id, task_file(tmp_path, name="kept"))
+    replace_task(north.ledger, north._member.store, north.msp_id, task_file(tmp_path, name="kept", plain=True))
     draft = replace(task_file(tmp_path, "masking: {groups: 1}", name="kept"), adapted=("scale",))
 
     with pytest.raises(FabricFLError, match=r"FL-PRIVACY-FIRST-MODEL.*first model of kept-2"):
@@ -170,7 +170,7 @@ def test_a_stored_task_with_version_1_is_found_by_the_same_call(north, monkeypat
 
     with monkeypatch.context() as earlier_release:
         earlier_release.setattr(client, "with_newest_versions", with_first_guard)
-        created = north.create_task(name, MODEL, **fields)
+        created = north.create_task(name, MODEL, masking=False, **fields)
 
     assert (created.guard.v, created.guard.steps) == (1, None)
     assert north.create_task(name, MODEL, **fields) == created

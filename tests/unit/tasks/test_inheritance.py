@@ -20,7 +20,9 @@ from fl_chaincode.records import Task
 from hlf.osutil.strictyaml import loads
 
 TRAINERS = [f"Org{number}MSP" for number in range(1, 6)]
-USUAL = draft_of(describe_mlp([2, 1]), {"id": "first", "trainers": TRAINERS, "guard": False})
+USUAL = draft_of(
+    describe_mlp([2, 1]), {"id": "first", "trainers": TRAINERS, "guard": False, "masking": False, "min_updates": 5}
+)
 RECORD = Task.from_json(USUAL.spec | {"sponsor": "Org1MSP", "budget": 100}).to_json() | {"sending": None, "start": None}
 GUARD = draft_of(describe_mlp([2, 1]), {"id": "first", "trainers": TRAINERS}).spec["guard"]
 SCHEMA = "{target: sick, columns: [{name: smokes, kind: yes-no}, {name: sick, kind: yes-no}]}"
@@ -99,9 +101,10 @@ def test_a_continuing_task_inherits_a_field_as_decided(name: str) -> None:
     earlier = task_with(**{name: value})
     model = CommittedModel(earlier, 0, earlier.model.initial, decode_model(USUAL.initial))
     head = SimpleNamespace(j=0, model=model.digest)
+    given = {"id": "second", "trainers": earlier.trainers, "masking": None if earlier.masking else False}
 
     drafts = {
-        "from": draft_of({"from": earlier.id}, {"id": "second", "trainers": earlier.trainers}, lambda *_: model),
+        "from": draft_of({"from": earlier.id}, given, lambda *_: model),
         "next": next_task(earlier, head, USUAL.initial, "second"),
     }
 

@@ -23,10 +23,11 @@ def north(chain, notices, tmp_path):
         yield me
 
 
-def test_a_masked_task_names_who_is_missing_and_never_advises_to_drop_the_masks(north, chain, notices):
+@pytest.mark.parametrize("masking", [None, True])
+def test_a_masked_task_names_who_is_missing_and_never_advises_to_drop_the_masks(north, chain, notices, masking):
     for msp_id, missing in ("Org2MSP", "Org2MSP and Org3MSP have"), ("Org3MSP", "Org3MSP has"):
         with pytest.raises(fl.FabricFLError, match=f"need three trainers, but {missing} not registered") as caught:
-            north.create_task("t", MODEL, masking=True)
+            north.create_task("t", MODEL, masking=masking)
         assert "`fabric-fl participant register NAME --profile FOLDER`" in caught.value.remedy
         assert "mask" not in caught.value.remedy
         chain.client(msp_id).register(f"Name of {msp_id}")
@@ -41,8 +42,8 @@ def test_registration_is_not_blamed_if_all_members_would_be_too_few(north):
 
 
 def test_a_plain_task_for_all_says_whom_it_lacks(north, notices):
-    north.create_task("chosen", MODEL, trainers=["North"])
-    north.create_task("all", MODEL)
+    north.create_task("chosen", MODEL, trainers=["North"], masking=False)
+    north.create_task("all", MODEL, masking=False)
 
     (notice,) = (notice for notice in notices if "registered" in notice)
     assert notice.startswith("Org2MSP and Org3MSP have not registered, and so cannot take part in all.")

@@ -59,7 +59,8 @@ def task_file(tmp_path):
             assert old in text
             text = text.replace(old, new)
         path = tmp_path / "task.yaml"
-        path.write_text(text + "".join(f"{line}\n" for line in lines))
+        text += "".join(f"{line}\n" for line in lines)
+        path.write_text(text if "masking" in text else f"{text}masking: false\n")
         return path
 
     return written
@@ -267,14 +268,15 @@ def test_examples_in_the_page_of_settings_are_accepted(task_file):
 def test_a_warning_that_is_an_error_stops_a_replacement_before_anything_changes(task_file, hospital, monkeypatch):
     ledger, store = hospital
     replace_task(ledger, store, "Org1MSP", read_task_file(task_file()))
-    changed = read_task_file(task_file(**{'"0.10"': "0.01"}))
-    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-NOT-MASKED")
+    ledger.issue("tokens", "Org1MSP", 1)
+    changed = read_task_file(task_file(**{"budget: 0": "budget: 1"}))
+    monkeypatch.setenv("FABRIC_FL_WARNINGS", "error:FL-WARN-SMALL-REWARDS")
 
     def replace_as_the_command_does(draft):
         return replace_task(ledger, store, "Org1MSP", count_for_replacement(ledger, store, None, draft))
 
     assert replace_as_the_command_does(read_task_file(task_file())).task.id == "t1"
-    with pytest.raises(WarningError, match="t1-2 is not masked"):
+    with pytest.raises(WarningError, match="budget of 1 token is too small"):
         replace_as_the_command_does(changed)
 
     assert [(task.id, ledger.status(task.id).state) for task in ledger.tasks()] == [("t1", "created")]

@@ -38,7 +38,8 @@ def test_an_exponent_is_a_number_wherever_a_number_may_be(read):
 
 def test_masking_takes_a_boolean(read):
     assert read("masking: true").spec == read("masking: yes").spec == read("masking: {groups: 1}").spec
-    assert read("masking: false").spec == read("").spec
+    assert read("masking: true").spec == read("").spec
+    assert "masking" not in read("masking: false").spec
 
 
 def test_a_word_that_becomes_a_boolean_gets_a_warning(read):

@@ -1,6 +1,6 @@
 """An example PyTorch script with which a clinic joins a federated training task.
 
-Run it as `python take_part.py ORGANISATION SCANS.npz`.
+Run it as `python take_part.py ORGANISATION SCANS.npz`. Add `plain-updates` to agree to a task without masks.
 
 Put in your own data, network and loop. `main` shows what a training script needs to take part.
 """
@@ -43,7 +43,7 @@ def train(net: Any, data: Any, epochs: int, learning_rate: float) -> None:
             optimizer.step()
 
 
-def main(organisation: str, file: str) -> None:
+def main(organisation: str, file: str, *accept: str) -> None:
     """Train as a clinic in the example task `scans` until it ends; save the final weights beside the data file."""
     data = dataset(file, "")
 
@@ -52,7 +52,7 @@ def main(organisation: str, file: str) -> None:
 
     trainer = TorchTrainer(data, holdout=dataset(file, "_holdout"), model=network(), fit=fit)
     with Participant.connect(organisation, trainer=trainer) as me:
-        net = me.module(me.run(TASK))
+        net = me.module(me.run(TASK, accept=accept))
     torch.save(net.state_dict(), file.replace(".npz", ".pt"))
 
 

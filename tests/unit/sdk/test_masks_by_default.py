@@ -1,0 +1,130 @@
+"""Updates are masked unless both the task's creator and their sender say otherwise."""
+
+import threading
+
+import pytest
+from network_in_memory import network_in_memory
+from own_rules import damped
+from separate_jobs import NAMES, ZEROS, averaged, fit, separate_jobs, table
+
+import fabric_fl as fl
+from fabric_fl.jobs.preconditions import AGREED_VARIABLE
+from fabric_fl.learning import describe_mlp
+from fabric_fl.ledger.sent_updates import has_update
+
+MODEL = describe_mlp([3, 1])
+OBSTACLES = {
+    "three trainers, and it has two": {"trainers": NAMES[:2]},
+    "`k` is 3": {"k": 3},
+    "`min_updates` is 3": {"min_updates": 3},
+    "`at once`": {"start": "at once"},
+    "`in two steps`": {"sending": "in two steps"},
+    "`bits` is 8": {"bits": 8},
+    "`median` compares": {"aggregation": {"rule": "median"}},
+    "an own rule": {"aggregation": damped},
+    "`leave-one-out`": {"scoring": {"rule": "leave-one-out"}},
+}
+
+
+@pytest.fixture
+def jobs(tmp_path):
+    with separate_jobs(tmp_path) as started:
+        yield started
+
+
+@pytest.fixture
+def simulation(tmp_path):
+    with network_in_memory(tmp_path, None, names=NAMES) as network:
+        yield network
+
+
+def joins(me, task, **options):
+    """Return whether a job passes its checks. It is stopped at once, and agrees to nothing but `options`."""
+    stop = threading.Event()
+    stop.set()
+    try:
+        fl.Participant.train(me, task, table(0), model=dict(ZEROS), fit=fit, stop=stop, **options)
+    except fl.FabricFLError as error:
+        if error.code != "FL-TASK-UNMASKED":
+            raise
+        return False
+    return True
+
+
+@pytest.mark.parametrize("cause", OBSTACLES)
+def test_an_obstacle_stops_the_creation_but_a_repeated_call_finds_its_plain_task(jobs, cause):
+    north, fields = jobs.creator, OBSTACLES[cause]
+
+    with pytest.raises(fl.FabricFLError, match=f"(?s)^FL-TASK-MASKING: .*{cause}.*`masking=False`"):
+        north.create_task("t", MODEL, **fields)
+
+    assert north.ledger.tasks() == ()
+    plain = north.create_task("t", MODEL, masking=False, **fields)
+    assert plain.masking is None
+    assert north.create_task("t", MODEL, **fields) == plain
+
+
+@pytest.mark.parametrize("cause", OBSTACLES)
+def test_a_simulation_takes_plain_updates_if_a_setting_needs_them(simulation, cause):
+    assert simulation["North"].create_task("t", MODEL, **OBSTACLES[cause]).masking is None
+
+
+def test_a_task_does_not_inherit_plainness(jobs):
+    north = jobs.creator
+    north.create_task("open", MODEL, masking=False, bits=8, min_updates=2)
+    north.create_task("robust", MODEL, masking=False, aggregation={"rule": "median"})
+    stored = north.create_task("stored", {"from": "open"}, masking=False)
+
+    further = north.create_task("further", {"from": "open"})
+
+    assert (further.masking.groups, further.bits, further.min_updates, further.sending) == (1, 16, 4, None)
+    assert (stored.bits, stored.min_updates) == (8, 2)
+    assert north.create_task("stored", {"from": "open"}) == stored
+    with pytest.raises(fl.FabricFLError, match="`median` compares"):
+        north.create_task("never", {"from": "robust"})
+
+
+def test_a_script_that_draws_new_weights_finds_its_plain_task(jobs):
+    plain = jobs.creator.create_task("t", MODEL, masking=False)
+
+    assert jobs.creator.create_task("t", describe_mlp([3, 1], seed=9)) == plain
+
+
+def test_another_trainer_agrees_to_a_plain_task_by_name(jobs, monkeypatch):
+    south = jobs.members["South"]
+    jobs.create("open", masking=False)
+    jobs.create("other", masking=False, trainers=NAMES[2:], validators=NAMES)
+
+    assert (joins(south, "open"), joins(south, "open", accept=True)) == (False, False)
+    assert not has_update(jobs.ledger, "open", south.msp_id)
+    assert joins(jobs.creator, "open")
+    assert joins(south, "other")  # It only validates.
+    monkeypatch.setenv(AGREED_VARIABLE, "other")
+    assert not joins(jobs.members["East"], "open")
+    assert joins(jobs.members["East"], "other")
+    assert joins(south, "open", accept="plain-updates")
+    south._member.masked_only = True
+    assert not joins(south, "open", accept="plain-updates")
+
+
+def test_a_trainer_that_has_joined_is_not_asked_again(jobs):
+    jobs.create("open", masking=False)
+    jobs.members["South"].ledger.join_task("open", None)
+
+    assert joins(jobs.members["South"], "open")
+
+
+def test_a_simulated_task_is_masked_and_does_not_depend_on_earlier_ones(simulation, caplog):
+    full = {name: table(seed, 60 + 20 * seed) for seed, name in enumerate(NAMES)}
+    runs = {"smoke": {name: table(seed) for seed, name in enumerate(NAMES)}, "full": full}
+    runs["three"] = {name: full[name] for name in NAMES[:3]}
+
+    for task, tables in runs.items():
+        created = simulation["North"].create_task(task, fl.weights_of(ZEROS), rounds=1, trainers=list(tables))
+        result = simulation.train(task, tables, model=lambda: dict(ZEROS), fit=fit)
+
+        assert created.masking is not None
+        assert result.model["w"] == pytest.approx(averaged(ZEROS["w"], tables), abs=1e-5)
+    assert [record.message for record in caplog.records if record.levelname == "WARNING"] == []
+    with pytest.raises(fl.FabricFLError, match="`masking=False`"):
+        dict(simulation["North"].updates("full", 1))

@@ -81,7 +81,9 @@ class UpdatePass:
             self._streams = [
                 stack.enter_context(closing(UpdateStream(update, inputs, self.layout))) for update in updates
             ]
-            self._readers = [ValueReader(stream.read, inputs.bits, self.wide) for stream in self._streams]
+            self._readers = [
+                ValueReader(stream.read, inputs.header(stream.update).bits, self.wide) for stream in self._streams
+            ]
             self._open = stack.pop_all()
         # Whether all updates are valid in the blocks checked so far. Once False, it stays False.
         self._usable = True

@@ -141,8 +141,10 @@ def _round_payment(
         training=settlement.share - checking,
         trained=0,
     )
-    rule = {"merit": _by_merit, "standing": _by_standing}.get(task.scoring.rule, _by_medians)
-    pay = rule(pay, units, own, openings, cumulative)
+    if task.scoring.by_merit:
+        pay = _by_merit(task, pay, units, own, openings, cumulative)
+    else:
+        pay = (_by_standing if task.scoring.by_standing else _by_medians)(pay, units, own, openings, cumulative)
     grades = member_grades(units, pay.grades, model.included) if task.scoring.is_cumulative else pay.grades
     trained = rewards.payments(pay.training, grades, task.scoring.cap_percent).get(msp_id, 0)
     return replace(pay, grades=grades, trained=trained)
@@ -159,14 +161,20 @@ def _scores_from_others(units: Units, own: str | None, given: Mapping[str, Mappi
 
 
 def _by_merit(
-    pay: RoundPay, units: Units, own: str | None, openings: Mapping[str, Opening], cumulative: CumulativeScores
+    task: Task,
+    pay: RoundPay,
+    units: Units,
+    own: str | None,
+    openings: Mapping[str, Opening],
+    cumulative: CumulativeScores,
 ) -> RoundPay:
     """Return a copy of `pay` with the round's scores and contributions, computed by the scoring rule named `merit`.
 
     `own` names the trainer or secure aggregation group whose payment is explained. The round is also added to the
     running totals in `cumulative`.
     """
-    assessed = merit_rule.assess(units, openings, cumulative.of(Merit, tuple(units)))
+    before = cumulative.of(Merit, tuple(units))
+    assessed = merit_rule.assess(units, openings, before, has_label_test=bool(task.scoring.label_test))
     cumulative.update(assessed.merits)
     if own is None:
         return replace(pay, grades=assessed.grades)

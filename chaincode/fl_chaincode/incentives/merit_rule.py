@@ -35,6 +35,9 @@ DISAGREEMENT_DIVISOR = 4
 RECORDS_METRIC = "num_examples"
 """The metric in which a scorer says how many held-out records it has."""
 
+LABELS_METRIC = "unrelated.labels"
+"""The metric in which a scorer says that the model predicts its labels clearly (not 0), or as by chance (0)."""
+
 SMALL_DIVISOR = 4
 """A scorer is *small*, and its scores noisy, if it has less than a quarter of the median number of held-out records."""
 
@@ -81,23 +84,41 @@ class Assessment:
     grades: dict[str, int]
 
 
-def assess(units: Units, openings: Mapping[str, Opening], before: Mapping[str, Merit]) -> Assessment:
+def assess(
+    units: Units, openings: Mapping[str, Opening], before: Mapping[str, Merit], *, has_label_test: bool = False
+) -> Assessment:
     """Apply the scoring rule ``merit`` to one round; return the scores, new cumulative scores and contributions.
 
     Args:
         units: the scored updates or masking groups, each with the organisations whose work it is.
         openings: the revealed scores, by validator. Each must score all of `units` for helpfulness and for novelty.
         before: the cumulative scores before this round, with the same keys as `units`.
+        has_label_test: whether the task has `ScoringSpec.label_test`.
     """
     # Scorers with few held-out records count in the medians, but usually not in the disagreement (see `_spread`).
     small = _small_scorers(openings)
     helped = _tally(units, {scorer: opening.scores for scorer, opening in openings.items()}, small)
     new = _tally(units, {scorer: opening.new or {} for scorer, opening in openings.items()}, small)
     merits = {**before, **{unit: _add_round(before[unit], helped[unit], new[unit]) for unit in helped}}
+    for unit in with_unrelated_labels(units, openings) if has_label_test else ():
+        if (account := merits[unit].helped).own < account.typical:
+            merits[unit] = replace(merits[unit], helped=replace(account, doubt=0))
     scores = {unit: helped[unit].score if unit in helped else 0 for unit in units}
     return Assessment(
         helped, new, scores, merits, _scale_to_mean_one({unit: unscaled_contribution(merits[unit]) for unit in units})
     )
+
+
+def with_unrelated_labels(units: Units, openings: Mapping[str, Opening]) -> list[str]:
+    """Return the single trainers whose labels the model does not predict, although it predicts most other scorers'.
+
+    Such a trainer's scores make the scorers disagree, and that doubt would lift its own contribution. An honest site
+    with unusual records keeps the doubt, because the model still tells its records apart.
+    """
+    said = {scorer: opening.metrics.get(LABELS_METRIC) for scorer, opening in openings.items()}
+    if 2 * sum(map(bool, said.values())) <= len(said) - 1:
+        return []
+    return [unit for unit, members in units.items() if len(members) == 1 and said.get(unit) == 0]
 
 
 def neutral_points(account: Account) -> int:

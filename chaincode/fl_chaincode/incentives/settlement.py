@@ -171,7 +171,10 @@ def _by_contribution(
     if task.scoring.exchange:
         settlement = replace(settlement, lacking=_lacking_scores(task, units, evidence) or None)
     openings = counted_openings(task, settlement, units, evidence.openings)
-    settlement = (_by_merit_rule if task.scoring.by_merit else _by_standing_rule)(units, openings, totals, settlement)
+    if task.scoring.by_merit:
+        settlement = _by_merit_rule(task, units, openings, totals, settlement)
+    else:
+        settlement = _by_standing_rule(units, openings, totals, settlement)
     checking = checking_share(task, settlement.share)
     earned = member_grades(units, settlement.grades or {}, evidence.model.included)
     payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
@@ -181,9 +184,10 @@ def _by_contribution(
 
 
 def _by_merit_rule(
-    units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
+    task: Task, units: Units, openings: Mapping[str, Opening], totals: CumulativeScores, settlement: Settlement
 ) -> Settlement:
-    assessment = merit_rule.assess(units, openings, totals.of(Merit, tuple(units)))
+    before = totals.of(Merit, tuple(units))
+    assessment = merit_rule.assess(units, openings, before, has_label_test=bool(task.scoring.label_test))
     totals.update(assessment.merits)
     return replace(settlement, scores=assessment.scores, grades=assessment.grades)
 

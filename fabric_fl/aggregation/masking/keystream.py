@@ -1,7 +1,8 @@
 """Expand pairwise secrets into masks: one member of a pair adds the keystream, and the other subtracts it.
 
 The keystream is AES-256-CTR from counter block zero, read as little-endian unsigned integers of the values' width, one
-stream over all elements in flat order. Wide values have another part of it, so that no word masks two values.
+stream over all elements in flat order. Wide values have another part of it, so that no word masks two values. So do
+values with 16 bits, if their update also has a file with 32.
 Encrypting and adding release the interpreter's lock, so threads can share them.
 """
 
@@ -26,6 +27,7 @@ Values = npt.NDArray[np.signedinteger[Any]]
 
 _AES_BLOCK = 16  # bytes
 _WIDE_START = 1 << 127  # the counter block at which the keystream of wide values begins
+_NARROW_START = 1 << 126
 _ZEROS = np.zeros(BLOCK, np.uint64)  # the plaintext; never written, so it takes no room in the CPU cache
 _ZEROS.flags.writeable = False
 
@@ -39,27 +41,31 @@ class PairMask:
     Attributes:
         added: Secrets whose keystreams are added.
         subtracted: Secrets whose keystreams are subtracted.
+        has_fallback: Whether the update has a file with 16 bits, and one with 32.
     """
 
     added: tuple[bytes, ...] = field(repr=False)
     subtracted: tuple[bytes, ...] = field(repr=False)
+    has_fallback: bool = False
 
     @classmethod
-    def of(cls, me: str, secrets: Mapping[str, bytes]) -> Self:
+    def of(cls, me: str, secrets: Mapping[str, bytes], *, has_fallback: bool = False) -> Self:
         """Return a member's mask for secure aggregation, built from the secrets that it shares with the others.
 
         Args:
             me: The member's MSP id. In each pair, the id that sorts later adds and the other subtracts.
             secrets: The pairwise secrets, by the other member's MSP id.
+            has_fallback: Whether the task has `masking.fallback`.
         """
         return cls(
             tuple(secret for other, secret in secrets.items() if me > other),
             tuple(secret for other, secret in secrets.items() if me < other),
+            has_fallback,
         )
 
     def replacing(self, other: Self) -> Self:
         """Return this mask minus the mask `other`: adding it to masked values swaps `other` for this mask."""
-        return type(self)(self.added + other.subtracted, self.subtracted + other.added)
+        return type(self)(self.added + other.subtracted, self.subtracted + other.added, self.has_fallback)
 
     def apply(self, values: Values) -> None:
         """Add the mask to `values` in place, using all cores."""
@@ -81,14 +87,22 @@ class PairMask:
 
     def remover(self) -> Callable[[Values], None]:
         """Return a function that subtracts the mask in place from an update's slices, given from first to last."""
-        pairs = [*((secret, np.subtract) for secret in self.added), *((secret, np.add) for secret in self.subtracted)]
-        usual, wide = ([(_aes_ctr_encryptor(secret, at), undo) for secret, undo in pairs] for at in (0, _WIDE_START))
+        pairs: list[tuple[bytes, np.ufunc]] = [(secret, np.subtract) for secret in self.added]
+        pairs += [(secret, np.add) for secret in self.subtracted]
+        ciphers = {
+            width: [(_aes_ctr_encryptor(secret, self._first_counter(width)), undo) for secret, undo in pairs]
+            for width in (2, 4, 8)
+        }
 
         def remove(values: Values) -> None:
-            for cipher, undo in wide if values.dtype == np.int64 else usual:
+            for cipher, undo in ciphers[values.itemsize]:
                 undo(values, np.frombuffer(cipher.update(bytes(values.nbytes)), f"<i{values.itemsize}"), out=values)
 
         return remove
+
+    def _first_counter(self, width: int) -> int:
+        """Return the counter block at which the keystream of values with so many bytes begins."""
+        return {2: _NARROW_START * self.has_fallback, 4: 0, 8: _WIDE_START}[width]
 
     def apply_to_blocks(self, values: Values, starts: Iterable[int]) -> None:
         """Add the mask in place to the slices of `values` that begin at the offsets in `starts`.
@@ -98,7 +112,7 @@ class PairMask:
         ciphers: list[tuple[CipherContext, np.ufunc]] = [(_aes_ctr_encryptor(secret), np.add) for secret in self.added]
         ciphers += [(_aes_ctr_encryptor(secret), np.subtract) for secret in self.subtracted]
         stream = np.empty(min(values.size, BLOCK), f"<u{values.itemsize}")
-        first = _WIDE_START if values.dtype == np.int64 else 0
+        first = self._first_counter(values.itemsize)
         for start in starts:
             part = values[start : start + BLOCK].view(stream.dtype)
             keystream = stream[: part.size]

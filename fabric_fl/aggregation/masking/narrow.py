@@ -9,8 +9,9 @@ needed. A member uses only its share of the 16-bit range, in proportion to its e
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
+from itertools import pairwise
 from math import ceil, prod, sqrt
 from statistics import median_low
 from typing import Any
@@ -32,6 +33,7 @@ from fabric_fl.aggregation.rule_table import robust_rule
 from fabric_fl.aggregation.server_optimizers import server_step
 from fabric_fl.aggregation.tensors import Layout, Tensors
 from fabric_fl.aggregation.wide import WideTensors
+from fl_chaincode.specification import FULL_BITS
 
 HEADROOM = 16
 """The range of a tensor's values is chosen to hold this multiple of its largest change in the last committed round."""
@@ -166,6 +168,31 @@ class NarrowUpdate:
         names = stored_layout(self.steps.layout, self.header.bits).names
         tensors = Tensors({names[0]: np.array(self.shifts, np.int16), names[1]: values})
         return MaskedBlob(self.header, 0, tensors, mask.added_to(self.wide_values))
+
+
+def widened(blob: MaskedBlob, layout: Layout, weighting: UpdateWeighting, mask: PairMask) -> MaskedBlob:
+    """Return a member's own masked update with 32 bits instead of 16. It has the same values, within a rounding.
+
+    Args:
+        blob: The update with 16 bits. One with 32 is returned as it is.
+        layout: Names and shapes of the model's tensors.
+        weighting: The member's weight, and that of its group.
+        mask: The update's mask.
+    """
+    if blob.header.bits == FULL_BITS:
+        return blob
+    others = WideTensors(weighting.wide, layout).others
+    shifts, masked = blob.tensors.arrays()
+    values, unmask = np.empty(others.size, np.int32), mask.remover()
+    for shift, (first, stop) in zip(shifts.tolist(), pairwise(others.offsets), strict=True):
+        factor = weighting.group * 2.0 ** (shift - weighting.shift)
+        for start in range(first, stop, BLOCK):
+            steps = masked[start : min(stop, start + BLOCK)].astype(np.int16)
+            unmask(steps)
+            values[start : start + steps.size] = np.rint(steps * factor)
+    tensors = weighting.within_norm(others.split(values))
+    mask.apply(values)
+    return MaskedBlob(replace(blob.header, bits=FULL_BITS), weighting.shift, tensors, blob.wide)
 
 
 def _pieces(array: npt.NDArray[Any]) -> Iterator[npt.NDArray[Any]]:

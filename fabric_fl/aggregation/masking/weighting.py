@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from math import isqrt
 
@@ -55,9 +55,12 @@ class UpdateWeighting:
         """
         wide = WideTensors(self.wide, delta.layout)
         x = wide.others.split(self._weight_and_quantise(wide.without(delta)))
+        return wide.merged(self.within_norm(x), self.weigh_wide(delta))
+
+    def within_norm(self, x: Tensors) -> Tensors:
+        """Return a weighted, quantised update, shortened in place if the task has a norm bound that it exceeds."""
         selection = robust_rule(self.rule).selection
-        x = self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
-        return wide.merged(x, self.weigh_wide(delta))
+        return self._clip_norm(x, selection) if isinstance(selection, NormBound) else x
 
     def weigh_wide(self, delta: Tensors) -> Int64 | None:
         """Return the wide values of what `weigh` returns, in flat order; None if there are none."""
@@ -117,7 +120,7 @@ def masked_blob(header: UpdateHeader, weighting: UpdateWeighting, delta: Tensors
 
 def replace_mask(blob: MaskedBlob, header: UpdateHeader, old: PairMask, new: PairMask) -> MaskedBlob:
     """Return a masked update with its secure aggregation mask `old` replaced by `new`, to send in another round."""
-    change = new.replacing(old)
+    change, header = new.replacing(old), replace(header, bits=blob.header.bits)
     wide = change.added_to(blob.wide)
     if header.bits == 32:
         return MaskedBlob(header, blob.shift, _apply_mask(blob.tensors, change), wide)

@@ -65,6 +65,10 @@ class Sender(ABC):
         """Ask the others not to wait for this organisation's update; return whether a transaction was sent."""
         return False
 
+    def prepare_file(self, round_: Round) -> None:
+        """Make the saved update the file that a sealed round names."""
+        return
+
     def reveal(self, round_: Round) -> bool:
         """Open the commitment to an update; return whether a transaction was sent."""
         return False

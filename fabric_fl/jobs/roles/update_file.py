@@ -88,7 +88,9 @@ def publish_again(context: JobContext, status: TaskStatus) -> bool:
     submitted = status.reveals.get(context.msp_id) or entry
     if submitted is None:
         return False
-    is_waiting = entry is not None and entry.digest == submitted.digest and context.journal.update_path(number).exists()
+    is_waiting = (
+        entry is not None and entry.has_digest(submitted.digest) and context.journal.update_path(number).exists()
+    )
     if is_waiting or context.store.has(submitted.digest):
         return True
     copy = context.journal.masked_path(number)

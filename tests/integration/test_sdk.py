@@ -68,9 +68,7 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     headings = str(result.scores).splitlines()[0].split()
     assert (*headings[:2], headings[-1]) == ("organisation", "contribution", "payment")  # a late validator adds columns
     assert network["South"].evaluate(result.committed)["accuracy"] > 0.8
-    warnings = [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING]
-    assert [warning.partition(":")[0] for warning in warnings] == ["first is not masked"]
-    assert warnings[0].endswith("add `masking=True`. [FL-WARN-NOT-MASKED]")
+    assert [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING] == []
 
     caplog.clear()
     assert network["North"].create_task("first", MODEL, rounds=3, budget=900) == task

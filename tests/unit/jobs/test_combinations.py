@@ -15,6 +15,7 @@ import grpc
 import independent_round
 import numpy as np
 import pytest
+from agreeing import Agreeing
 from own_rules import damped
 from processor import patience_s
 from soaking import times
@@ -197,13 +198,13 @@ class Trial:
             "k": len(self.members) - case["sampling"],
             "min_updates": len(self.members) - case["sampling"] if self.groups in (1, 3) else 3,
         }
-        fields |= {"masking": {"groups": self.groups}} if self.groups else {}
+        fields |= {"masking": {"groups": self.groups}} if self.groups else {"masking": False}
         fields |= {"own": ["dense_1/*"]} if case["own"] else {}
         return fields | ({"quantisation": {"bound": 2**20}} if case["clipping"] else {})
 
     def participant(self, member):
         signed = self._chain.client(member)._signed
-        return Participant(
+        return Agreeing(
             member,
             FLLedger(self._connections[member], self._chain.events, patience=0, signed=signed),
             private=self._folder / member / "private",

@@ -95,7 +95,7 @@ def network(tmp_path):
 
 
 def create(network, rounds=3, model=FIRST, **fields):
-    return network["North"].create_task("t", fl.weights_of(model), rounds=rounds, **fields)
+    return network["North"].create_task("t", fl.weights_of(model), rounds=rounds, **{"masking": False} | fields)
 
 
 def audit(network, folder, **options):
@@ -215,7 +215,7 @@ def test_copies_that_differ_only_late_in_a_long_task_are_told_apart(network):
 
 def test_organisations_that_share_a_name_each_keep_their_update_and_their_value(network):
     me = network["North"]
-    me.create_task("t", fl.weights_of(FIRST), rounds=1)
+    me.create_task("t", fl.weights_of(FIRST), rounds=1, masking=False)
     network.train("t", DATA, **CODE)
     network["South"].register("North")
 
@@ -401,7 +401,9 @@ def test_a_plug_ins_trainer_gets_its_own_option_named_rule(network, monkeypatch)
             return [trainer]
 
     monkeypatch.setitem(KINDS, "stepping", Stepping())
-    network["North"].create_task("t", replace(describe_mlp([6, 1], "mean_squared_error"), kind="stepping"), rounds=1)
+    network["North"].create_task(
+        "t", replace(describe_mlp([6, 1], "mean_squared_error"), kind="stepping"), rounds=1, masking=False
+    )
 
     with pytest.raises(KeyError, match="armijo"):
         network.train("t", DATA, rule=dict.fromkeys(DATA, "armijo"))

@@ -78,7 +78,7 @@ def test_wide_tensors_that_cannot_work_are_rejected(network, fields):
 )
 def test_large_changes_get_their_mean_and_small_ones_keep_their_steps(network, notices, tmp_path, weights, fields):
     north, first = network["North"], model_of(weights)
-    north.create_task("t", fl.weights_of(first), rounds=2, **fields)
+    north.create_task("t", fl.weights_of(first), rounds=2, **{"masking": False} | fields)
     holdout = {name: np.full((20, 1), price) for name, price in PRICES.items()}
 
     result = network.train(
@@ -129,7 +129,7 @@ def test_built_in_training_stops_before_it_sends_what_does_not_fit(network):
 @pytest.mark.parametrize(("change", "is_left_out"), [(64, False), (65, True)])
 def test_a_task_from_zeros_leaves_out_an_overlong_update_only_beyond_64(network, names, change, is_left_out):
     first = [np.zeros(2)]
-    network["North"].create_task("t", fl.weights_of(first), rounds=1, trainers=list(names))
+    network["North"].create_task("t", fl.weights_of(first), rounds=1, trainers=list(names), masking=False)
 
     def fit(model, job):
         return [model[0] + (change if job.organisation == "East" else 1)]

@@ -31,7 +31,7 @@ def network(tmp_path_factory):
 @pytest.mark.parametrize(
     ("fields", "message"),
     [
-        ({"bits": 16}, "choose bits 8 or 32"),
+        ({"bits": 16, "masking": False}, "choose bits 8 or 32"),
         ({"bits": 8, "masking": True}, "choose bits 16 or 32"),
         ({"bits": 16, "masking": True, "max_examples": 1}, "exact totals"),
         *(({"bits": bits}, "8 bits without masking, 16 with masking, or 32") for bits in (4, 0, "8", [8])),
@@ -51,7 +51,7 @@ def test_wrong_bits_for_a_table_are_rejected_before_its_records_are_counted(netw
     before = network["North"].ledger.tasks()
 
     with pytest.raises(FabricFLError, match=message):
-        network["North"].create_task("table", {"kind": kind}, data=str(schema), bits=16)
+        network["North"].create_task("table", {"kind": kind}, data=str(schema), bits=16, masking=False)
 
     assert network["North"].ledger.tasks() == before
 
@@ -170,7 +170,7 @@ def test_a_model_with_more_than_ten_thousand_tensors_trains(network):
 
 
 def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
-    small = network["North"].create_task("tune", MODEL, rounds=20, horizon_rounds=5)
+    small = network["North"].create_task("tune", MODEL, rounds=20, horizon_rounds=5, masking=False)
     large = replace(small, model=replace(small.model, size=320 * 10**6))
 
     assert large_model_notice(small) == ""
@@ -214,7 +214,10 @@ def test_the_creator_of_a_large_model_is_told_what_a_round_needs(network):
 )
 def test_the_creator_of_a_large_model_learns_the_quickest_settings_for_its_members(network, count, changes, advice):
     """An update travels in 81.25 MB with 8 bits, and else in 160 MB. Non-validators also get the model of 320 MB."""
-    task, members = network["North"].create_task("tune", MODEL), tuple(f"Org{number}MSP" for number in range(count))
+    task, members = (
+        network["North"].create_task("tune", MODEL, masking=False),
+        tuple(f"Org{number}MSP" for number in range(count)),
+    )
     fields = {
         "model": replace(task.model, size=320 * 10**6),
         "trainers": members,

@@ -81,7 +81,7 @@ def test_a_task_with_scales_gives_the_mean_of_weights_and_statistics(tmp_path, f
 def test_scores_are_those_of_a_task_with_one_coarse_scale(tmp_path, rule):
     with network_in_memory(tmp_path, []) as network:
         for task, chosen in (("own", USUAL), ("coarse", USUAL | {"f": 16})):
-            train(network, task, rounds=1, scoring={"rule": rule}, quantisation=chosen)
+            train(network, task, rounds=1, masking=False, scoring={"rule": rule}, quantisation=chosen)
         own, coarse = (network["North"].ledger.find_settlement(task, 1).scores for task in ("own", "coarse"))
 
     assert own == pytest.approx(coarse, rel=1e-2)

@@ -84,6 +84,7 @@ class ParticipantFile:
         store: Location of the organisation's blob store, in which it publishes models and updates off the ledger.
         stores: Locations of the other organisations' blob stores, by MSP id.
         masked_only: Whether the organisation trains only in masked tasks (secure aggregation).
+        score_exchange: Whether it trains in masked tasks that score each member.
         keep: How long stored models and updates are kept. With "horizon", those from before a task's last
             `horizon_rounds` models may be deleted. With "all", the default, they are kept for ever.
         store_options: Driver options for remote stores, such as credentials, by the MSP id of the store's owner.
@@ -119,6 +120,7 @@ class ParticipantFile:
     free_after_days: int | None = None
     readers: tuple[str, ...] = ()
     upload_quota_gb: int = 0
+    score_exchange: bool = True
 
     @property
     def others(self) -> dict[str, str]:
@@ -146,6 +148,7 @@ class ParticipantFile:
             ("schema", "msp_id", "channel", "chaincode", "private", "store", "stores"),
             (
                 "masked_only",
+                "score_exchange",
                 "keep",
                 "store_options",
                 "least",
@@ -175,6 +178,7 @@ class ParticipantFile:
             store=_resolve_store_location(file, text["store"]),
             stores=MappingProxyType({name: _resolve_store_location(file, store) for name, store in stores.items()}),
             masked_only="masked_only" in fields and fields["masked_only"].boolean(),
+            score_exchange="score_exchange" not in fields or fields["score_exchange"].boolean(),
             keep=fields["keep"].string("horizon|all", "horizon or all") if "keep" in fields else "all",
             store_options=_parse_store_options(fields["store_options"], text["msp_id"], stores)
             if "store_options" in fields

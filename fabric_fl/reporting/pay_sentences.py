@@ -16,6 +16,7 @@ from fabric_fl.ledger.display_names import called, joined, organisations
 from fabric_fl.reporting.contributions import relative
 from fabric_fl.reporting.masking_notice import scored_groups
 from fabric_fl.reporting.pay import MeritRound, RoundPay
+from fabric_fl.reporting.score_exchange import why_no_exchange
 from fl_chaincode.incentives import merit_rule
 from fl_chaincode.incentives.standing_rule import MIN_SCORERS
 from fl_chaincode.records import Account, Settlement, Standing, Task
@@ -45,7 +46,7 @@ def explain(task: Task, msp_id: str, rounds: Sequence[RoundPay]) -> Iterator[str
         loss = _loss_change_lines(by_model.get(settled.j - 1), settled)
         yield from (
             "  " + line
-            for line in (*loss, *_checking_pay_lines(round_, msp_id), *_training_pay_lines(task, msp_id, round_))
+            for line in (*loss, *_checking_pay_lines(task, round_, msp_id), *_training_pay_lines(task, msp_id, round_))
         )
         then = settled.payments.get(msp_id, 0)
         if then != round_.paid:
@@ -57,11 +58,13 @@ def masked(task: Task) -> Iterator[str]:
     if task.masking is None:
         return
     groups = scored_groups(task)
-    if groups:
+    if task.scoring.exchange:
+        yield "Updates are masked, and each is scored on secret shares. A round's scores count from all or from none."
+    elif groups:
         members = joined("; ", map(organisations, groups))
         yield "Updates are masked, so each group is scored as a whole and has one contribution: " + members + "."
     else:
-        yield "All updates are masked in one group. No single one can be read, so none is scored."
+        yield f"All updates are masked in one group, and this task scores none, because {why_no_exchange(task)}."
         yield "Every organisation whose update is in the model gets an equal share of the tokens for training."
 
 
@@ -85,13 +88,14 @@ def _loss_change_lines(before: Settlement | None, after: Settlement) -> Iterator
         yield f"The loss {'fell' if float(second) < float(first) else 'rose'} from {first} to {second}."
 
 
-def _checking_pay_lines(round_: RoundPay, msp_id: str) -> Iterator[str]:
+def _checking_pay_lines(task: Task, round_: RoundPay, msp_id: str) -> Iterator[str]:
     if not round_.checking:
         return
     if msp_id in round_.checkers:
         yield f"Checking: {round_.checking} / {count_of(round_.validators, 'validator')} = {round_.checked} tokens."
     else:
-        yield "Checking: nothing. When the model was committed, it had not both checked it and scored every update."
+        owed = "measured it on held-out records" if task.scoring.exchange else "scored every update"
+        yield f"Checking: nothing. When the model was committed, it had not both checked it and {owed}."
 
 
 def _training_pay_lines(task: Task, msp_id: str, round_: RoundPay) -> Iterator[str]:
@@ -99,8 +103,10 @@ def _training_pay_lines(task: Task, msp_id: str, round_: RoundPay) -> Iterator[s
     if msp_id not in round_.grades:
         yield "Training: nothing. The model includes no update from it."
         return
+    if round_.settlement.lacking:
+        yield "This round had no scores, so it pays by the contributions so far."
     if round_.merit is not None:
-        yield from _merit_lines(round_.marks, round_.merit)
+        yield from () if round_.settlement.lacking else _merit_lines(round_.marks, round_.merit)
         yield from _contribution_lines(round_, msp_id, round_.merit.results)
     elif round_.standing is not None:
         yield from _standing_lines(round_, round_.standing, round_.grades[msp_id])

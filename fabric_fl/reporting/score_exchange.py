@@ -31,13 +31,12 @@ def obstacle_to_exchange(spec: Mapping[str, Any], weights: int) -> str:
     return ""
 
 
-def why_no_exchange(task: Task, weights: int | None = None) -> str:
-    """Return a clause that says why a masked task scores no single member.
-
-    The ledger has only a model's size in bytes, which gives a few weights too many unless `weights` is known.
-    """
-    if obstacle := obstacle_to_exchange(task.to_json(), task.model.size // 4 if weights is None else weights):
+def why_no_exchange(task: Task) -> str:
+    """Return a clause that says why a masked task scores no single member."""
+    most_weights = task.model.size // 4  # The ledger has only the size in bytes, which includes the file's header.
+    if obstacle := obstacle_to_exchange(task.to_json(), most_weights):
         return obstacle
+    needs = f"{WEIGHTS_PER_ROUND} weights for each round"
     if task.budget:
-        return f"it was created without `scoring.exchange`, which needs {WEIGHTS_PER_ROUND} weights for each round"
-    return "it pays nothing, and was created without `scoring: {rule: merit}`"
+        return f"it was created without `scoring.exchange`, which needs {needs}"
+    return f"that needs a reward budget or `scoring: {{rule: merit}}` at its creation, and {needs}"

@@ -20,14 +20,14 @@ Elements = npt.NDArray[np.uint64]
 """Numbers from 0 to `PRIME` - 1."""
 
 _BITS = 61
-PRIME = 2**_BITS - 1
+PRIME = (1 << _BITS) - 1
 _LIMB = 21
 _PRIME = np.uint64(PRIME)
 
 
 def to_field(integers: npt.ArrayLike) -> Elements:
     """Return integers modulo `PRIME`."""
-    return (np.asarray(integers, np.int64) % PRIME).astype(np.uint64)
+    return np.asarray(np.asarray(integers, np.int64) % PRIME, np.uint64)
 
 
 def signed(elements: Elements) -> npt.NDArray[np.int64]:

@@ -26,6 +26,7 @@ class Findings:
         indistinct: A sentence that says why the scorers could not tell the members apart; None if they could.
         missing: Sentences that say whose scores are missing; None if enough arrive.
         newest: How many of the newest rounds were read; None if all were.
+        unscored: Sentences on the rounds whose score exchange has failed; None if there are none.
     """
 
     idle: Mapping[str, IdleRounds]
@@ -33,11 +34,12 @@ class Findings:
     indistinct: str | None
     missing: str | None = None
     newest: int | None = None
+    unscored: str | None = None
 
     @classmethod
     def of(cls, findings: ScoreFindings, newest: int | None = None) -> Findings:
         """Return the findings for a page; `newest` is how many recent rounds were examined, or None for all."""
-        return cls(findings.idle, findings.reasons, findings.indistinct, findings.missing, newest)
+        return cls(findings.idle, findings.reasons, findings.indistinct, findings.missing, newest, findings.unscored)
 
     @property
     def notes(self) -> tuple[str, ...]:

@@ -126,7 +126,7 @@ def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findi
         return findings.reasons[msp_id] + f" Only the last {findings.newest} rounds were examined." * is_partial
     if value is None:
         return scored.unscored or "None of its updates has been scored."
-    possessive = "Its" if task.masking is None else "Its group's"
+    possessive = "Its" if task.masking is None or task.scoring.exchange else "Its group's"
     contribution = f"contribution is {value:.2f}, where 1 is average"
     if findings.indistinct:
         return f"{possessive} {contribution}, but the scorers could not tell the members apart."

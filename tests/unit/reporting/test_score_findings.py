@@ -247,3 +247,28 @@ def test_other_rules_report_only_low_contributions(rule):
     assert (
         about_east(result) == "The contribution of East is 0.00, because the updates scored far less than the others'."
     )
+
+
+def among_few(first):
+    """Return five rounds. D's wrong labels reject all other updates, and its first update gets the score `first`."""
+    early, late = ((9000, 9000),) * 3 + ((-90_000, -90_000),), ((300, 30),) * 3 + ((-90_000, -90_000),)
+    harmful = ((-2000, -2000), (-9000, -90_000), (100, -9000), (50_000, 50_000))
+    opening = dict.fromkeys((A, B, C), early) | {D: ((first, first),) * 3 + ((0, 0),)}
+    return [opening, *[dict.fromkeys((A, B, C), late) | {D: harmful}] * 4]
+
+
+def test_a_member_whose_updates_never_helped_is_named_although_its_own_scores_hide_the_harm():
+    result = findings(*among_few(first=100))
+
+    assert result.indistinct is None
+    assert about_east(result).startswith("The updates of East were harmful in 4 of 5 scored rounds.")
+
+
+def test_a_site_whose_first_update_helped_like_the_others_is_not_singled_out():
+    assert findings(*among_few(first=5000)).harmful == {}
+
+
+def test_updates_that_undo_a_harmful_members_are_not_called_unrelated():
+    harmed_by_c = {A: USEFUL, B: USEFUL, C: HARMFUL, D: USEFUL}
+
+    assert set(findings(*[harmed_by_c] * 5, reports=dict.fromkeys((2, 3, 4), (A, B))).idle) == {C}

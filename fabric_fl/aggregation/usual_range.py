@@ -5,3 +5,6 @@ USUAL_F, USUAL_BOUND = 24, 1 << 30
 
 SMALL_MODEL = 100_000
 """By default, all tensors of a model with at most so many weights are wide: they can change by up to 2^20."""
+
+LARGE_MODEL = 1_000_000
+"""By default, the masked updates of a model with more weights have 16 bits."""

@@ -23,6 +23,10 @@ from fl_chaincode.records import Task
 
 _TOLERANCE, _SHARE = 1e-5, 0.01
 """Beyond rounding, a weight may differ by so much, but by at most this share of the round's largest change."""
+_NARROW_STEP = 2.0**-9
+"""With 16 bits, each trainer rounds by less than this share of the last round's largest change."""
+_MOMENTUM = 10
+"""A server step may add up the errors of about so many rounds."""
 _BY_THE_RULE = "A task weights updates only by their numbers of examples, and drops none for its metrics"
 
 
@@ -41,6 +45,7 @@ class RealRounds:
         self._strategy, self._own, self._run, self._task = strategy, strategy.aggregate_train, run, task
         self._has_step = task.server.to_json() != PLAIN_STEP
         self._has_state = True  # whether the strategy has seen all rounds that its server step remembers
+        self._change = 0.0  # the largest of a weight in any round, if updates have 16 bits
 
     def compare(self, number: int, replies: Sequence[Message], before: ArrayRecord, committed: ArrayRecord) -> Any:
         """Aggregate all of a round's replies, with their trained arrays; compare the models, and return the metrics."""
@@ -71,6 +76,8 @@ class RealRounds:
             distances = [self._distance(each, before, committed) for each in withheld]
             if distance := self._distance(model or before, before, committed) or min(distances, default=0):
                 self._report_distance(number, distance, _largest_change(before, committed))
+        if self._task.has_fallback:
+            self._change = max(self._change, _largest_change(before, committed))
         return metrics
 
     def replay(self, number: int, replies: Sequence[Message], committed: ArrayRecord) -> Any:
@@ -118,7 +125,10 @@ class RealRounds:
         """Return the largest difference of a weight from the committed one; 0 if rounding explains all of them."""
         if model == committed:
             return 0.0
-        allowed = min(_TOLERANCE, _SHARE * _largest_change(before, committed)) + self._largest_step
+        change = _largest_change(before, committed)
+        allowed = min(_TOLERANCE, _SHARE * change) + self._largest_step
+        if self._task.has_fallback:
+            allowed += self._task.k * _NARROW_STEP * max(change, self._change) * (_MOMENTUM if self._has_step else 1)
         largest = 0.0
         for name, ours in _real_arrays(committed):
             theirs = model[name].numpy() if name in model else None

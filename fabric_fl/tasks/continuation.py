@@ -19,8 +19,8 @@ from fabric_fl.tasks.inheritance import inheritable_fields
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.taskfields import default_max_examples, require_enough_for_rule
 from fabric_fl.tasks.taskfile import TaskDraft
+from fabric_fl.tasks.update_width import inherited_width
 from fl_chaincode.records import Head, Lengths, Task
-from fl_chaincode.specification import narrow_bits
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE, assign_stable_groups
 
 
@@ -46,7 +46,7 @@ def next_task(
         name: The new task's ID.
         without: Organisations that no longer train or validate.
         including: Organisations that train from now on.
-        plain: Whether to turn off masking (secure aggregation). Updates of 16 bits per weight then get 8.
+        plain: Whether to turn off masking (secure aggregation).
         sitting_out: Organisations that no longer train, but still validate.
         lengths: What the earlier task's guard had found at that model.
         redrawn: New initial weights, from which the new task trains all rounds again, for the remaining reward budget.
@@ -85,7 +85,8 @@ def next_task(
     }
     if task.masking is not None and plain:
         del spec["masking"]
-        spec |= {"bits": narrow_bits(is_masked=False)} if task.bits else {}
+        spec.pop("bits", None)
+        spec |= inherited_width(task.to_json(), is_masked=False) if task.bits else {}
     elif task.masking is not None:
         if len(trainers) < MIN_GROUP_SIZE:
             raise FabricFLError(

@@ -10,9 +10,10 @@ from typing import Any
 
 from fabric_fl.ledger.group_plans import has_former_default
 from fabric_fl.tasks.taskfields import default_max_examples
+from fabric_fl.tasks.update_width import inherited_width
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
-from fl_chaincode.specification import SETTINGS, narrow_bits
+from fl_chaincode.specification import SETTINGS
 
 _NEVER = ("id", "sponsor")
 _OF_THE_SAME_WORK = ("schema", "trainers", "model", "data", "budget", "crossing", "series")
@@ -33,7 +34,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     """Return a new task's fields, with those that it omits copied from the earlier task that it continues.
 
     A setting that depends on a changed field is not copied: a new optimizer gets its default learning rate, for
-    example. If the earlier task has 8 or 16 `bits`, the new one gets the width that suits its masking.
+    example.
 
     Args:
         earlier: The task that is continued.
@@ -63,8 +64,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
     if "masking" in fields and not are_same:  # The listed groups are those of other trainers.
         fields["masking"].pop("members", None)
-    if earlier.bits is not None:
-        fields["bits"] = narrow_bits(is_masked="masking" in fields or "masking" in given)
+    fields |= inherited_width(record, is_masked="masking" in fields or "masking" in given)
     if "masking" not in changed:
         fields["sending"] = earlier.sending
     if not changed & {"masking", "privacy", "scoring"}:

@@ -40,6 +40,7 @@ from fabric_fl.tasks.taskfields import (
     with_defaults,
 )
 from fabric_fl.tasks.taskfile import GROUPS, TaskDraft
+from fabric_fl.tasks.update_width import inherited_width
 from fabric_fl.tasks.value_range import with_range
 from fl_chaincode import canonical
 from fl_chaincode.args import MAX_LIST
@@ -55,7 +56,6 @@ from fl_chaincode.specification import (
     Decimal,
     TrainingSpec,
     fields_of,
-    narrow_bits,
 )
 from hlf.osutil.strictyaml import loads
 
@@ -152,8 +152,9 @@ def draft_from_form(
             spec["masking"] = _with_listed_groups(spec["masking"], like.get("masking") or {})
     elif like and not like.get("masking"):
         spec.setdefault("sending", None)  # A copy also keeps its two steps.
-    if "bits" in like:  # The compressed width of an update depends on whether it is masked.
-        spec["bits"] = narrow_bits(is_masked="masking" in spec)
+    if like:
+        spec.pop("bits", None)
+        spec |= inherited_width(like, is_masked="masking" in spec)
     guard = _GUARD_CHOICES.get(values.get("guard", ""))
     if like:
         kind = like["model"]["kind"]

@@ -130,11 +130,11 @@ def wide_mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
     return total
 
 
-def narrow_mask(me: str, secrets: Mapping[str, bytes], size: int) -> list[int]:
+def narrow_mask(me: str, secrets: Mapping[str, bytes], size: int, first_block: int = 0) -> list[int]:
     total = [0] * size
     for other, secret in secrets.items():
         sign = 1 if me.encode() > other.encode() else -1
-        halves = (half for number in keystream(secret) for half in (number % 2**16, number // 2**16))
+        halves = (half for number in keystream(secret, 4 * first_block) for half in (number % 2**16, number // 2**16))
         total = [(a + sign * b) % 2**16 for a, b in zip(total, halves, strict=False)]
     return total
 

@@ -12,6 +12,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation import UpdateInput
+from fabric_fl.aggregation.inputs import bits_of
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.wide import WideTensors
 from fabric_fl.errors import FabricFLError
@@ -88,11 +89,11 @@ class HolderRole:
         """Return this organisation's exchange in a round; None if it takes no part in it."""
         return self._rounds.get(number)
 
-    def integers(self, round_: Round, weight: int) -> GroupIntegers:
-        """Return the reader of a group's integers in a round, given the sum of its members' weights."""
+    def integers(self, round_: Round, member: str, weight: int) -> GroupIntegers:
+        """Return the reader of the integers of a member's group in a round, given the sum of the group's weights."""
         task = self._context.task
         wide = WideTensors(task.quantisation.wide, self._context.models.layout(round_.j - 1))
-        return GroupIntegers(weight, task.quantisation.bound, task.bits_for(round_.j), wide)
+        return GroupIntegers(weight, task.quantisation.bound, bits_of(task, round_, member), wide)
 
     def _needed(self, status: TaskStatus) -> Iterator[tuple[Round, frozenset[str]]]:
         """Yield each round in which this holder's messages may be needed, with the probers that have not attested."""
@@ -140,7 +141,9 @@ class HolderRole:
         stores = RoundStores(sealed, context.store, context.reader, self.journal)
         holder = Holder(context.msp_id, masking.key, masked.all_keys(masking), sealed, stores, self.journal.may_answer)
         sketcher = Sketcher(sealed.seed, layout, context.statistics_in(layout.names))
-        integers = self.integers(round_, sum(member.num_examples for member in masking.members.values()))
+        integers = self.integers(
+            round_, context.msp_id, sum(member.num_examples for member in masking.members.values())
+        )
         mask = masked.pair_mask(masking, round_.number, opened)
         sketch_own = partial(self._sketch_own, round_.number, reveals[context.msp_id], sketcher, integers, mask)
         return Parts(holder, stores, sketcher, sketch_own)

@@ -18,6 +18,7 @@ from fabric_fl.jobs.exchange.holder import HolderRole
 from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.notices import Notice, WarningError
 from fabric_fl.scoring.exchange.field import Elements, reduced
+from fabric_fl.scoring.exchange.integers import GroupIntegers
 from fabric_fl.scoring.exchange.probes import Probes, Sums, gradient_from_update, limited_scores
 from fabric_fl.scoring.exchange.protocol import PROBE, Holder
 from fabric_fl.scoring.exchange.sketch import Sketcher
@@ -140,11 +141,14 @@ class Prober:
         return Probes.of(gradient, known, [own, *sums.values()])
 
     def _sketch_of_sum(self, sketcher: Sketcher, round_: Round, row: Row) -> npt.NDArray[np.int64]:
-        return sketcher.of_integers(self._holder.integers(round_, _weight(row)).read(row))
+        return sketcher.of_integers(self._integers(round_, row).read(row))
+
+    def _integers(self, round_: Round, row: Row) -> GroupIntegers:
+        return self._holder.integers(round_, row[0].participant, _weight(row))
 
     def _step(self, round_: Round, row: Row) -> float:
         """Return the change of a weight for which a group's integer stands, in a member that has the weight 1."""
-        return self._holder.integers(round_, _weight(row)).step * 2.0**-self._context.task.quantisation.f
+        return self._integers(round_, row).step * 2.0**-self._context.task.quantisation.f
 
     def _units(self, round_: Round, rows: Sequence[Row]) -> dict[str, float]:
         """Return the factors that turn each member's integers back into its update."""

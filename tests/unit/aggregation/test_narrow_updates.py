@@ -24,7 +24,7 @@ from fabric_fl.aggregation import (
     write,
 )
 from fabric_fl.aggregation.masking.keystream import PairMask
-from fabric_fl.aggregation.masking.narrow import NarrowUpdate, last_changes, shared_shifts
+from fabric_fl.aggregation.masking.narrow import NarrowUpdate, last_changes, shared_shifts, widened
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, replace_mask
 from fabric_fl.aggregation.narrowing import quantised_values
 from fabric_fl.aggregation.quantisation import BLOCK
@@ -268,3 +268,28 @@ def test_the_last_changes_undo_the_server_step(server, expected, tmp_path):
     layout = read_model(before.path, before.digest, before.size).layout
 
     assert last_changes(before, after, state, layout, server) == pytest.approx(expected)
+
+
+def test_with_a_fallback_both_files_hold_one_update_under_masks_that_share_no_word():
+    secrets, examples, group, shifts = {"A": b"a" * 32, "Z": b"z" * 32}, 300, 1000, (9, 4)
+    mask, weighting = (
+        PairMask.of("M", secrets, has_fallback=True),
+        UpdateWeighting(examples, group, 20, BOUND, {"rule": "none"}),
+    )
+    delta = tensors([3, -7.5, 0.01, 0, 0.2, -0.11, 0.003], [(4,), (3,)])
+    narrow = NarrowUpdate.of(UpdateHeader(TASK, 2, "M", BASE, examples, 20, bits=16), weighting, delta, shifts).masked(
+        mask
+    )
+
+    full = widened(narrow, delta.layout, weighting, mask)
+
+    words = independent_masking.narrow_mask("M", secrets, 7, first_block=2**126)
+    x = [
+        independent_masking.signed(int(y) - word, 16) for y, word in zip(narrow.tensors.arrays()[1], words, strict=True)
+    ]
+    e, steps = independent_masking.shift(group, BOUND), [2**9] * 4 + [2**4] * 3
+    words = independent_masking.mask("M", secrets, 7)
+    sent = [independent_masking.signed(int(y) - word) for y, word in zip(full.tensors.flat(), words, strict=True)]
+    assert np.abs(np.array(x) - delta.flat() * 2**20 * examples / group / steps).max() < 1
+    assert sent == [round(Fraction(value * step * group, 2**e)) for value, step in zip(x, steps, strict=True)]
+    assert (full.shift, full.header.bits, full.tensors.layout) == (e, 32, delta.layout)

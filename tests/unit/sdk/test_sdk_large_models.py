@@ -11,6 +11,7 @@ from network_in_memory import NAMES, network_in_memory
 from fabric_fl import FabricFLError, weights_of
 from fabric_fl.aggregation import encode
 from fabric_fl.learning import describe_mlp
+from fabric_fl.ledger import client
 from fabric_fl.tasks.continuation import next_task
 from fabric_fl.tasks.notices import large_model_notice, quickest_settings, task_notices
 from fabric_fl.tasks.taskfields import with_defaults
@@ -108,7 +109,19 @@ def test_a_noisy_narrow_update_is_sent_again_after_an_abort(fields, tmp_path):
     assert (model.round, len(model.included), sorted(trained)) == (3, 3, [1, 1, 1, 2, 2, 2])
 
 
-def test_a_member_is_told_what_16_bits_clipped_and_the_range_then_grows(network):
+@pytest.fixture
+def without_fallback(monkeypatch):
+    """Create tasks as releases up to 0.10.0 did."""
+
+    def earlier(spec, existing, newest=client.with_newest_versions):
+        fields = dict(newest(spec, existing))
+        return fields | {"masking": {name: value for name, value in fields["masking"].items() if name != "fallback"}}
+
+    monkeypatch.setattr(client, "with_newest_versions", earlier)
+
+
+@pytest.mark.usefixtures("without_fallback")
+def test_in_an_earlier_releases_task_a_member_is_told_what_16_bits_clipped_and_the_range_then_grows(network):
     def fit(model, job):
         return {"steady": model["steady"] + 1, "sudden": model["sudden"] + (1 if job.round == 1 else 60)}
 
@@ -142,6 +155,7 @@ def test_a_member_is_told_once_if_an_array_drowns_its_neighbour_in_8_bits(networ
     ] * count
 
 
+@pytest.mark.usefixtures("without_fallback")
 def test_16_bits_drown_an_array_that_moves_far_less_than_the_others_but_not_one_that_has_settled(network):
     model = {name: np.zeros(50, np.float32) for name in ("steady", "settled", "slow", "idle", "last")}
     network["North"].create_task("calm", weights_of(model), accept=True, masking=True, bits=16, rounds=3, **UNSCORED)

@@ -7,7 +7,7 @@ from concurrent.futures import Executor
 from pathlib import Path
 from statistics import fmean
 
-from bench.pay import goals, idling, lengthening, natural, shapley
+from bench.pay import goals, idling, lengthening, masked, natural, shapley
 from bench.pay.cases import ATTACKED, RULES, Attacked, attacked
 from bench.pay.senders import ATTACKS
 from bench.report_page import Part, run_parts
@@ -88,6 +88,7 @@ PARTS: Mapping[str, Part] = {
     "idling": lambda processes, _: idling.comparison(processes),
     "sites": lambda processes, heart: [*natural.comparison(processes, heart), *_without(heart)],
     "lengthening": lambda processes, _: lengthening.comparison(processes),
+    "masked": lambda processes, _: masked.comparison(processes),
     "goals": lambda processes, _: [*fairness(processes, SEED), "", *robustness(processes, ATTACK_SEEDS, ROUNDS)],
 }
 

@@ -26,6 +26,7 @@ from fabric_fl.scoring.updates import Updates
 from fl_chaincode.incentives import settlement
 from fl_chaincode.incentives.standing_rule import AVERAGE, CumulativeScores
 from fl_chaincode.records import Model, Opening, Settlement, Task
+from fl_chaincode.specification import MaskingSpec
 from fl_chaincode.training import selection, spec_parser
 from fl_chaincode.training.elections import Electorate
 
@@ -121,12 +122,51 @@ class Outcome(NamedTuple):
     grades: np.ndarray
 
 
-def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
-    """Simulate federated training in a scenario `runs` times, and return the validators' scores of every update.
+class Played(NamedTuple):
+    """One round of several simulated training runs. The first axis of each array is the run.
 
-    The scores are computed under both of fabric-fl's cumulative scoring rules, which are named `standing` and `merit`.
-    Payments do not affect training, so both rules see the same updates.
+    Attributes:
+        model: The weights from which the round starts.
+        units: The index of each update's sender, or of its group's first member.
+        rows: The updates, or the groups' means, as changes of the weights.
+        shares: Each selected organisation's part in the mean.
     """
+
+    model: np.ndarray
+    units: np.ndarray
+    rows: np.ndarray
+    shares: np.ndarray
+
+
+class Trained(NamedTuple):
+    """Several simulated training runs, with each run's held-out records by organisation."""
+
+    network: Network
+    holdouts: Sequence[Sequence[Examples]]
+    rounds: Sequence[Played]
+
+
+def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
+    """Simulate federated training in a scenario `runs` times, and return the validators' scores of every update."""
+    return score_plainly(train(setting, case, seed, runs))
+
+
+def score_plainly(trained: Trained) -> Scored:
+    """Return the scores under both cumulative rules, `standing` and `merit`, from validators that read the updates."""
+    network, holdouts, rounds = trained
+    scales = [score_scales(network, *first) for first in zip(rounds[0].model, holdouts, strict=True)]
+    known, scores = rounds[0].rows[:, :0], []
+    for played in rounds:
+        states = zip(played.model, played.rows, known, holdouts, scales, strict=True)
+        scores.append([score_round(network, *state) for state in states])
+        known = played.rows
+    by_rule = np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).transpose(2, 1, 0, 4, 3, 5)
+    units = np.stack([played.units for played in rounds], 1)
+    return Scored(units, {"standing": by_rule[0], "merit": by_rule[1]}, Stack.of(holdouts).sizes)
+
+
+def train(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Trained:
+    """Simulate federated training in a scenario `runs` times. Scores and payments do not affect it."""
     data, count = dataset(setting.data), len(case.sizes)
     network, random = (
         Network(data, setting.hidden),
@@ -141,9 +181,7 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
     shares = np.minimum(training.sizes, MAX_WEIGHT_RATIO * np.median(training.sizes, 1, keepdims=True))
     run, turns = np.arange(runs)[:, None], np.zeros((runs, count))
     last = theirs = np.zeros_like(weights)
-    known = np.zeros((runs, 0, weights.shape[1]), np.float32)
-    scales = [score_scales(network, *first) for first in zip(weights, holdouts, strict=True)]
-    units, scores = [], []
+    rounds = []
     for number in range(1, setting.rounds + 1):
         updates = network.train(weights, training, setting.rate, setting.epochs, random)
         noise = random.standard_normal(weights.shape, np.float32)
@@ -156,14 +194,11 @@ def score(setting: Setting, case: Case, seed: int, runs: int = RUNS) -> Scored:
             chosen = np.sort(np.argsort(turns + random.random(turns.shape))[:, : case.selected])
             turns[run, chosen] += 1
         rows = updates[run, chosen].reshape(runs, -1, case.group, weights.shape[1]).mean(2)
-        units.append(chosen[:, :: case.group])
-        states = zip(weights, rows, known, holdouts, scales, strict=True)
-        scores.append([score_round(network, *state) for state in states])
         share = (shares[run, chosen] / shares[run, chosen].sum(1, keepdims=True)).astype(np.float32)
-        last, theirs, known = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1], rows
+        rounds.append(Played(weights, chosen[:, :: case.group], rows, share))
+        last, theirs = (share[..., None] * updates[run, chosen]).sum(1), updates[:, 1]
         weights = weights + last
-    by_rule = np.rint(1e6 * np.array(scores, np.float64)).astype(np.int64).transpose(2, 1, 0, 4, 3, 5)
-    return Scored(np.stack(units, 1), {"standing": by_rule[0], "merit": by_rule[1]}, Stack.of(holdouts).sizes)
+    return Trained(network, holdouts, rounds)
 
 
 def settle(rule: str, case: Case, scored: Scored) -> Outcome:
@@ -210,6 +245,9 @@ def settlements(
     Each item is the round's `Settlement` (its record of payments) and the validators' revealed scores.
     `unrelated` has, for each round, the members whose updates all validators report as unrelated.
     """
+    if group_size > 1:
+        members = tuple(task.trainers[at : at + group_size] for at in range(0, len(task.trainers), group_size))
+        task = replace(task, masking=MaskingSpec(len(members), members=members))
     cumulative, first = CumulativeScores(TASK), selection.waiting_round(task, Electorate(task.validators, task.q, 0))
     for number, (scored, (helped, new)) in enumerate(zip(units.tolist(), scores.tolist(), strict=True), start=1):
         groups = tuple(task.trainers[unit : unit + group_size] for unit in scored)
@@ -222,7 +260,7 @@ def settlements(
             both = (by_helped, metrics, by_new) if task.scoring.by_merit else (by_new, metrics)
             openings[scorer] = Opening(TASK, number, scorer, "", *both)
         model = Model(TASK, number, number, 1, None, "", None, included, {}, None, None, task.validators)
-        round_ = replace(first, number=number, j=number, groups=groups)
+        round_ = replace(first, number=number, j=number)
         evidence = settlement.Evidence(model, openings, (), all_attested=True)
         yield settlement.compute_settlement(task, round_, evidence, cumulative), list(openings.values())
 

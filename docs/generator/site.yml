@@ -150,5 +150,6 @@ nav:
   - Specification:
       - specification/protocol.md
       - specification/codec.md
+      - specification/score-exchange.md
       - specification/crossing-protocol.md
       - Contract: reference/contract.md

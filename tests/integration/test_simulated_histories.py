@@ -38,6 +38,7 @@ def test_a_healthy_majority_ends_every_drawn_history(pytestconfig, record_proper
     assert totals["faults"] > 2 * HISTORIES
     assert totals["models"] > HISTORIES
     assert min(totals["noisy"] / 3, totals["questions"]) > HISTORIES / 15
+    assert totals["healthy exchanges"] > HISTORIES / 10
     assert totals["documented waits"] < HISTORIES / 4
 
 

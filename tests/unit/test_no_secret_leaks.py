@@ -24,6 +24,7 @@ from fabric_fl.analyses.linked import mpc, record_linkage
 from fabric_fl.blobs import BlobStore
 from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.devices.registry import Register
+from fabric_fl.scoring.exchange import field
 from fabric_fl.web.auth.login_client import Login
 from fabric_fl.web.auth.sessions import Authenticator
 from fabric_fl.web.server import load_tls
@@ -116,6 +117,8 @@ CALLS = {
     "names": [lambda secret, _: record_linkage.names([], secret, secret, "opened", "names.1")],
     "places": [lambda secret, _: record_linkage.places(secret, 2)],
     "stream": [lambda secret, _: mpc.stream(secret, "label", (2,))],
+    "keystream": [lambda secret, _: field.keystream(secret, 8)],
+    "pseudorandom": [lambda secret, _: field.pseudorandom(secret, 2)],
     "MaskingKey": [lambda secret, _: MaskingKey(secret)],
     "FabricCA.add_registrar": [lambda secret, _: ca(secret.decode())],
     "Registry.put_identity": [lambda secret, _: ca(secret.decode())],

@@ -27,5 +27,6 @@ def _summary(seed):
     verdict = history.verdict
     counts = Counter(histories=1, faults=len(history.faults.caused), models=verdict.compared)
     counts.update(noisy=bool(history.scenario.epsilon), questions=history.scenario.is_question)
+    counts["healthy exchanges"] = history.exchange.healthy_rounds
     counts.update([f"documented wait: {verdict.excuse}", "documented waits"] if verdict.excuse else [])
     return counts, f"Seed {seed}:\n{history.shortened().report()}" if verdict.findings else ""

@@ -75,6 +75,9 @@ class Event:
         self._is_set = True
         self._changed.notify_all()
 
+    def clear(self):
+        self._is_set = False
+
     def wait(self, timeout=None):
         return self._changed.wait_for(self.is_set, timeout)
 

@@ -86,6 +86,8 @@ class DrawnTask(Scenario):
             scoring["checking_percent"] = random.choice((0, 10, 25, 25, 33, 100))
         if rule == "merit" and groups and random.random() < 0.7:
             scoring["exchange"] = 1
+        if rule == "merit" and random.random() < 0.6:
+            scoring["label_test"] = 1
         settings = {"trainers": everybody, "validators": validators, "q": len(validators) // 2 + 1, "scoring": scoring}
         settings |= {"rounds": random.randint(2, 5), "budget": random.choice((17, 1000, 7919, 10**9 + 7))}
         if groups:
@@ -156,6 +158,8 @@ class DrawnTask(Scenario):
             if field == "new" and random.random() < 0.5:
                 del opening["new"]
         records = {"num_examples": random.choice((10, 25, 100, 100, 400))} if random.random() < 0.9 else {}
+        if self.quality[who] >= 0 or random.random() < 0.8:
+            records["unrelated.labels"] = 10**6 * (self.quality[who] > 1 or random.random() < 0.4)
         return opening | {"nonce": self.score_nonce(who, number), "metrics": {"loss": 1, **records}}
 
     def _attest(self, who: str, number: int, included: list[str], opening: dict[str, Any], mishap: str | None) -> None:

@@ -14,6 +14,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, next_groups
+from fabric_fl.tasks.exchange_choice import inherited_wish
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.inheritance import inheritable_fields
 from fabric_fl.tasks.own_rules import require_no_own_rule
@@ -101,7 +102,8 @@ def next_task(
     if task.min_updates >= task.aggregation.groups:  # Its creator has not asked for fewer updates than the rule needs.
         require_enough_for_rule(spec, f" in a task file with `model: {{from: {task.id}}}`")
     usual = None if redrawn else inherited_lengths(task, lengths, spec)
-    return TaskDraft(with_guard(spec, initial, inherited_choice(task, spec), usual), initial)
+    guarded = with_guard(spec, initial, inherited_choice(task, spec), usual)
+    return TaskDraft(guarded, initial, exchange=inherited_wish(task))
 
 
 def _masking_fields(task: Task, trainers: list[str]) -> dict[str, Any]:

@@ -40,7 +40,8 @@ def with_exchange(spec: Mapping[str, Any], initial: bytes, wish: Wish) -> dict[s
     if wish == "never" or (wish == "if paid" and not spec.get("budget")):
         return _with_version(spec, None)
     with suppress(KeyError, TypeError):  # The contract says what is wrong with such fields.
-        obstacle = obstacle_to_exchange(spec, decode_model(initial).layout.size)
+        weights = decode_model(initial).layout.size if initial else spec["model"]["size"] // 4  # A dry run has no blob.
+        obstacle = obstacle_to_exchange(spec, weights)
         if obstacle and wish == "required":
             raise FabricFLError(
                 f"{spec['id']} can make no score exchange, because {obstacle}",

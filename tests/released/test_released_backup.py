@@ -95,7 +95,7 @@ def test_a_job_recognises_the_revoked_records_and_trains_on_others(home):
     others = records(0, 19, 200)
     with fl.connect(home / "org1") as north:
         north.declare(PURPOSE, others)
-        create_for_purpose(north, "later", trainers=["North"], validators=["North"])
+        create_for_purpose(north, "later", masking=False, trainers=["North"], validators=["North"])
 
         with pytest.raises(fl.FabricFLError, match=f"those of declaration 1 for {PURPOSE}, which is revoked"):
             north.train("later", declared_records(0), model=line, fit=fit_line)

@@ -5,7 +5,6 @@ import re
 from fabric_fl.notices.codes import GROUPS
 
 EXPECTED = {
-    "examples/digits.py": {"EQUAL-PAYMENTS"},
     "examples/fashion.py": {"EQUAL-RECORDS"},  # The test's made-up images repeat.
     "guard/unscaled.py": {"LEFT-OUT"},
     "mistakes/mistake.py": {"MISFIT"},

@@ -72,7 +72,7 @@ def test_a_masked_update_is_not_packed_even_if_only_one_weight_has_changed(tmp_p
     packed = {}
     with network_in_memory(tmp_path, []) as network:
         creator = network["North"]
-        for task, fields in {"plain": {}, "masked": {"masking": True}, "narrow": {"masking": True, "bits": 16}}.items():
+        for task, fields in {"plain": {"masking": False}, "masked": {}, "narrow": {"bits": 16}}.items():
             creator.create_task(task, weights_of(model()), rounds=2, scoring={"rule": "none"}, **fields)
             network.train(task, dict.fromkeys(NAMES, np.zeros(20)), model=model, fit=fit)
             _, reveal = creator.ledger.updates(task, 2)[0]

@@ -24,7 +24,7 @@ from waiting import wait_for
 
 from bench.lines import Line, relay
 from bench.store_server import serving
-from fabric_fl import FabricFLError, Participant
+from fabric_fl import FabricFLError
 from fabric_fl.aggregation import encode
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.audit import replay_task

@@ -33,7 +33,9 @@ HELD_OUT = {"North": site(30, 0, 4), "South": site(20, 0, 5), "East": site(450, 
 
 @pytest.fixture(scope="module")
 def uneven(network):
-    network["North"].create_task("uneven", describe_mlp([2, 1]), rounds=2, aggregation={"rule": "none"}, seed=1)
+    network["North"].create_task(
+        "uneven", describe_mlp([2, 1]), rounds=2, masking=False, aggregation={"rule": "none"}, seed=1
+    )
     return network.train("uneven", DATA, holdout=HELD_OUT)
 
 

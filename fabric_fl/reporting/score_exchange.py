@@ -31,10 +31,14 @@ def obstacle_to_exchange(spec: Mapping[str, Any], weights: int) -> str:
     return ""
 
 
+def most_weights(task: Task) -> int:
+    """Return a little more than a model's number of weights. The ledger has only its file's size, with the header."""
+    return task.model.size // 4
+
+
 def why_no_exchange(task: Task) -> str:
     """Return a clause that says why a masked task scores no single member."""
-    most_weights = task.model.size // 4  # The ledger has only the size in bytes, which includes the file's header.
-    if obstacle := obstacle_to_exchange(task.to_json(), most_weights):
+    if obstacle := obstacle_to_exchange(task.to_json(), most_weights(task)):
         return obstacle
     needs = f"{WEIGHTS_PER_ROUND} weights for each round"
     if task.budget:

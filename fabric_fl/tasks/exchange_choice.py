@@ -8,7 +8,7 @@ from typing import Any, Literal
 
 from fabric_fl.aggregation import decode_model
 from fabric_fl.errors import FabricFLError
-from fabric_fl.reporting.score_exchange import obstacle_to_exchange
+from fabric_fl.reporting.score_exchange import most_weights, obstacle_to_exchange
 from fl_chaincode.records import Task
 from fl_chaincode.specification import EXCHANGE
 from hlf.osutil.strictyaml import Field
@@ -23,12 +23,24 @@ def read_wish(scoring: Field | None, earlier: Task | None) -> Wish:
     named = dict(scoring.named(r".+", "a setting")).get("exchange") if scoring.is_mapping else None
     if named is None:
         return "if possible"
-    return "required" if named.plain() == EXCHANGE or named.boolean() else "never"
+    return "required" if named.is_text(str(EXCHANGE)) or named.boolean() else "never"
+
+
+def other_settings(scoring: Field) -> Any:
+    """Return a file's field `scoring` as the ledger writes it, without the setting that `read_wish` reads."""
+    if not scoring.is_mapping:
+        return scoring.plain()
+    return {name: setting.plain() for name, setting in scoring.named(r".+", "a setting") if name != "exchange"}
 
 
 def inherited_wish(earlier: Task | None) -> Wish:
-    """Return the wish of a creator who names no `scoring`. An unpaid task with an exchange had it named."""
-    return "if possible" if earlier is not None and earlier.scoring.exchange and not earlier.budget else "if paid"
+    """Return the wish of a creator who names no `scoring`: that which the earlier task's creator must have had."""
+    if earlier is None:
+        return "if paid"
+    if earlier.scoring.exchange:
+        return "if paid" if earlier.budget else "if possible"
+    could_have = earlier.budget and not obstacle_to_exchange(earlier.to_json(), most_weights(earlier))
+    return "never" if could_have else "if paid"
 
 
 def with_exchange(spec: Mapping[str, Any], initial: bytes, wish: Wish) -> dict[str, Any]:

@@ -107,7 +107,7 @@ def test_with_gradients_the_scores_are_those_of_a_plain_task(jobs):
     assert opened["masked"] == pytest.approx(opened["plain"], rel=0.01)
 
 
-def test_a_withheld_answer_costs_one_wait_and_the_rounds_scores_but_no_fee_and_no_bit(jobs, monkeypatch):
+def test_a_withheld_answer_costs_one_wait_and_the_rounds_scores_but_no_bit_of_the_model(jobs, monkeypatch):
     def withhold_in_round_two(holder, answer, prober):
         if holder.round.number != 2 or prober != jobs.creator.msp_id:
             answer(prober)
@@ -117,8 +117,9 @@ def test_a_withheld_answer_costs_one_wait_and_the_rounds_scores_but_no_fee_and_n
     first, second = (each.settlement for each in jobs.ledger.scores("t").rounds)
     assert (first.lacking, second.lacking) == (None, (jobs.creator.msp_id,))
     assert second.grades == first.grades
-    assert second.payments == first.payments
-    assert second.payments[jobs.members["West"].msp_id] == 75
+    checkers = jobs.ledger.model("t", 2).attested_by
+    assert [second.payments[each] for each in checkers] == [first.payments[each] for each in checkers]
+    assert scores["West"].training == 0 < scores["West"].checking
     assert scores.findings[-1] == (
         "1 of 2 rounds had no scores, so the trainers were paid by the contributions so far. In 1 round, a message "
         "from East was missing."

@@ -12,7 +12,14 @@ from typing import Any
 
 from fabric_fl.ledger import FLLedger
 from fl_chaincode.incentives import merit_rule, rewards
-from fl_chaincode.incentives.settlement import checkers, checking_share, counted_openings, member_grades, scored_units
+from fl_chaincode.incentives.settlement import (
+    checkers,
+    checking_share,
+    counted_openings,
+    member_grades,
+    scored_units,
+    training_payments,
+)
 from fl_chaincode.incentives.standing_rule import CumulativeScores, Units, assess, grade
 from fl_chaincode.records import Merit, Model, Opening, Round, Settlement, Standing, Task
 
@@ -146,7 +153,7 @@ def _round_payment(
     else:
         pay = (_by_standing if task.scoring.by_standing else _by_medians)(pay, units, own, openings, cumulative)
     grades = member_grades(units, pay.grades, model.included) if task.scoring.is_cumulative else pay.grades
-    trained = rewards.payments(pay.training, grades, task.scoring.cap_percent).get(msp_id, 0)
+    trained = training_payments(task, settlement.j, grades).get(msp_id, 0)
     return replace(pay, grades=grades, trained=trained)
 
 

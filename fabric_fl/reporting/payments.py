@@ -10,8 +10,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from fl_chaincode.incentives import rewards
-from fl_chaincode.incentives.settlement import checking_share, member_grades, scored_units
+from fl_chaincode.incentives.settlement import checking_share, member_grades, scored_units, training_payments
 from fl_chaincode.records import Settlement, Task
 from fl_chaincode.responses import ScoredRound
 
@@ -84,4 +83,4 @@ def _for_training(task: Task, settlement: Settlement, included: tuple[str, ...])
         return settlement.payments
     units = scored_units(task, included)
     grades = member_grades(units, settlement.grades, included)
-    return rewards.payments(settlement.share - checking, grades, task.scoring.cap_percent)
+    return training_payments(task, settlement.j, grades)

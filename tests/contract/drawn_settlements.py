@@ -88,6 +88,8 @@ class DrawnTask(Scenario):
             scoring["exchange"] = 1
         if rule == "merit" and random.random() < 0.6:
             scoring["label_test"] = 1
+        if len(everybody) % 2:
+            scoring["in_turn"] = 1
         settings = {"trainers": everybody, "validators": validators, "q": len(validators) // 2 + 1, "scoring": scoring}
         settings |= {"rounds": random.randint(2, 5), "budget": random.choice((17, 1000, 7919, 10**9 + 7))}
         if groups:

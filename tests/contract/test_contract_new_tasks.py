@@ -21,6 +21,7 @@ NEW = [
     {"aggregation": OWN_RULE | {"reports": ["steps"]}, "sending": "sealed"},
     {"stop": {"metric": "loss", "direction": "min", "patience": 2, "v": 3}},
     {"unit": "column"},
+    {"scoring": {"rule": "standing", "in_turn": 1}},
     {"scoring": {"rule": "merit", "label_test": 1}},
     {"bits": 16, "masking": {"groups": 1, "fallback": 32}, "scoring": {"rule": "none"}, "k": 3, "min_updates": 3},
     {"scoring": {"rule": "merit", "exchange": 1}, "masking": {"groups": 1, "v": 2}, "k": 3, "min_updates": 3},

@@ -1,6 +1,8 @@
 """The arithmetic of scores and payments, compared with slow reference implementations that use fractions."""
 
+from collections import Counter
 from fractions import Fraction
+from types import SimpleNamespace
 
 import pytest
 from contract_scenario import ORG1, ORG2, ORG3, ORG4, ORG5, TASK, examples, scored
@@ -8,6 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from fl_chaincode.incentives.rewards import lower_median, payments, round_share
+from fl_chaincode.incentives.settlement import training_payments
+from fl_chaincode.specification import ScoringSpec
 
 INTEGERS = st.integers(-(2**53) + 1, 2**53 - 1)
 
@@ -115,3 +119,23 @@ def test_a_settled_round_of_five_pays_what_the_oracles_say(data):
     assert answer["scores"] == scores
     assert answer["payments"] == payment_oracle(int(Fraction(budget, rounds)), scores, cap)
     assert scenario.all_tokens() == (budget, budget)
+
+
+def paid_to_equals(budget, rounds, trainers, **scoring):
+    """Yield the totals of equal trainers after each model."""
+    task = SimpleNamespace(budget=budget, rounds=rounds, scoring=ScoringSpec("merit", 100_000, **scoring))
+    scores, totals = {f"Org{number}": 7 for number in range(trainers)}, Counter()
+    for j in range(1, rounds + 1):
+        totals.update(training_payments(task, j, scores))
+        yield [totals[trainer] for trainer in scores]
+
+
+@given(st.integers(0, 5000), st.integers(1, 60), st.integers(1, 9), st.integers(0, 99))
+def test_equal_trainers_never_differ_by_more_than_one_token(budget, rounds, trainers, percent):
+    for totals in paid_to_equals(budget, rounds, trainers, checking_percent=percent, in_turn=1):
+        assert max(totals) - min(totals) <= 1
+
+
+def test_a_stored_task_still_gives_its_spare_tokens_to_the_first_ids():
+    assert [*paid_to_equals(900, 150, 4)][-1] == [300, 300, 150, 150]
+    assert [*paid_to_equals(900, 150, 4, in_turn=1)][-1] == [225, 225, 225, 225]

@@ -13,16 +13,18 @@ def lower_median(values: Sequence[int]) -> int:
     return sorted(values)[(len(values) - 1) // 2] if values else 0
 
 
-def payments(share: int, scores: Mapping[str, int], cap_percent: int) -> dict[str, int]:
+def payments(share: int, scores: Mapping[str, int], cap_percent: int, turn: int = 0) -> dict[str, int]:
     """Divide a round's reward tokens among participants in proportion to their positive scores.
 
-    Left-over units go to the largest remainders, with ties broken by participant ID. Each payment is then capped at
-    cap_percent of an equal share among all scored participants, rounded down. The excess is not redistributed.
+    Left-over units go to the largest remainders, with ties broken by participant ID, starting at the `turn`-th. Each
+    payment is then capped at cap_percent of an equal share among all scored participants, rounded down. The excess is
+    not redistributed.
 
     Args:
         share: the number of tokens to divide.
         scores: the score of every included participant.
         cap_percent: the largest payment, as a percentage of an equal share.
+        turn: how many participants with a positive score are passed over in a tie, counted round and round.
 
     Returns:
         The payments above 0.
@@ -32,8 +34,9 @@ def payments(share: int, scores: Mapping[str, int], cap_percent: int) -> dict[st
     if not total:
         return {}
     parts = {participant: share * score // total for participant, score in positive.items()}
-    # sorted() is stable, so equal remainders stay in the order of the participant ids
-    by_remainder = sorted(positive, key=lambda participant: -(share * positive[participant] % total))
+    ids, first = list(positive), turn % len(positive)
+    # sorted() is stable, so equal remainders stay in this order
+    by_remainder = sorted(ids[first:] + ids[:first], key=lambda participant: -(share * positive[participant] % total))
     for participant in by_remainder[: share - sum(parts.values())]:
         parts[participant] += 1
     cap = share * cap_percent // (100 * len(scores))

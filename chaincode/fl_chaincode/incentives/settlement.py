@@ -142,7 +142,7 @@ def compute_settlement(
     if task.scoring.is_cumulative:
         return _by_contribution(task, round_, evidence, totals or CumulativeScores(task.id), settlement)
     scores = _median_scores(evidence)
-    return replace(settlement, scores=scores, payments=rewards.payments(share, scores, task.scoring.cap_percent))
+    return replace(settlement, scores=scores, payments=training_payments(task, round_.j, scores))
 
 
 def _median_scores(evidence: Evidence) -> dict[str, int]:
@@ -177,7 +177,7 @@ def _by_contribution(
         settlement = _by_standing_rule(units, openings, totals, settlement)
     checking = checking_share(task, settlement.share)
     earned = member_grades(units, settlement.grades or {}, evidence.model.included)
-    payments = rewards.payments(settlement.share - checking, earned, task.scoring.cap_percent)
+    payments = training_payments(task, settlement.j, earned)
     for checker in checkers(task, evidence.model, evidence.openings):
         payments[checker] = payments.get(checker, 0) + checking // len(round_.validators)
     return replace(settlement, payments={payee: payments[payee] for payee in sorted(payments) if payments[payee]})
@@ -253,6 +253,23 @@ def _complete_openings(task: Task, units: Units, openings: Mapping[str, Opening]
 def checking_share(task: Task, share: int) -> int:
     """Return the part of a round's reward tokens that pays validators for checking and scoring."""
     return share * (task.scoring.checking_percent or 0) // 100
+
+
+def training_payments(task: Task, j: int, scores: Mapping[str, int]) -> dict[str, int]:
+    """Return the payments above 0 for training a task's j-th model, by the trainers' scores or contributions.
+
+    With `in_turn`, a tie begins where the tokens of all earlier models would have ended, had they been dealt out one by
+    one. So equal trainers never differ by more than one token.
+    """
+
+    def for_training(share: int) -> int:
+        return share - checking_share(task, share)
+
+    smaller, earlier = task.budget // task.rounds, j - 1
+    larger = task.budget * earlier // task.rounds - smaller * earlier  # how many earlier shares had one token more
+    dealt = larger * for_training(smaller + 1) + (earlier - larger) * for_training(smaller)
+    share = for_training(rewards.round_share(task.budget, j, task.rounds))
+    return rewards.payments(share, scores, task.scoring.cap_percent, dealt if task.scoring.in_turn else 0)
 
 
 def member_grades(units: Units, grades: Mapping[str, int], included: Sequence[str]) -> dict[str, int]:

@@ -1,7 +1,7 @@
 """Federated training in plain numpy, from the papers and the manual. It imports nothing of the product.
 
-The network has two inputs, three tanh units and one output, and minimises the mean squared error. Its weights are one
-vector: the first kernel and bias, then the second kernel and bias.
+The network has two inputs, a layer of tanh units and one output, and minimises the mean squared error. Its weights
+are one vector: the first kernel and bias, then the second kernel and bias.
 
 References:
     McMahan et al. 2017 (FedAvg); Li et al. 2020 (FedProx); Hsu et al. 2019 (FedAvgM); Reddi et al. 2021, Algorithm 2.
@@ -20,14 +20,13 @@ import numpy as np
 from independent_round import H, guard
 
 Data = tuple[np.ndarray, np.ndarray]
-LAST_LAYER = np.arange(13) >= 9
-TENSORS = (6, 3, 3, 1)
 
 
 def gradient(w: np.ndarray, x: np.ndarray, y: np.ndarray) -> np.ndarray:
-    hidden = np.tanh(x @ w[:6].reshape(2, 3) + w[6:9])
-    error = 2 * (hidden @ w[9:12] + w[12] - y) / len(y)
-    inner = np.outer(error, w[9:12]) * (1 - hidden**2)
+    layers = w[:-1].reshape(4, -1)
+    hidden = np.tanh(x @ layers[:2] + layers[2])
+    error = 2 * (hidden @ layers[3] + w[-1] - y) / len(y)
+    inner = np.outer(error, layers[3]) * (1 - hidden**2)
     return np.concatenate([(x.T @ inner).ravel(), inner.sum(axis=0), hidden.T @ error, [error.sum()]])
 
 
@@ -50,12 +49,14 @@ class Federation:
         self.has_left_out, self._lengths = False, None
         self._latest: dict[str, Any] = {}
         self._task, self._training, self._data = task, task["training"], data
-        self._is_own = LAST_LAYER & ("own" in task)
+        size, units = len(initial), len(initial) // 4
+        self._tensors = (2 * units, units, units, 1)
+        self._is_own = (np.arange(size) >= 3 * units) & ("own" in task)
         self._own = dict.fromkeys(data, self.w)
-        self._correction = {member: np.zeros(13) for member in data}
+        self._correction = {member: np.zeros(size) for member in data}
         self._largest_weight = dict.fromkeys(data, 0.0)
         self._before, self._squares = self.w, 0.0
-        self._m, self._v = np.zeros(13), np.full(13, float(task["server"].get("initial_preconditioner_value", 0)))
+        self._m, self._v = np.zeros(size), np.full(size, float(task["server"].get("initial_preconditioner_value", 0)))
 
     def run_round(
         self,
@@ -162,10 +163,10 @@ class Federation:
             server = self._task["server"]
             is_adaptive = "epsilon" in server
             last_step = np.abs(self.w - self._before) / float(server["learning_rate"])
-            changes = np.split(np.sqrt(self._v) if is_adaptive else last_step, np.cumsum(TENSORS[:-1]))
+            changes = np.split(np.sqrt(self._v) if is_adaptive else last_step, np.cumsum(self._tensors[:-1]))
             largest = np.array([part.max() for part in changes]) * (1.25 if "beta_2" in server else 1)
             needed = np.minimum(16 * np.maximum(largest, median_low(largest[largest > 0])) / unit, bound)
-            steps = np.repeat(2 ** np.maximum(0, np.ceil(np.log2(needed / 30_000))), TENSORS)
+            steps = np.repeat(2 ** np.maximum(0, np.ceil(np.log2(needed / 30_000))), self._tensors)
             step = unit * steps / share
             most = np.floor(np.minimum(30_000, bound // steps) * share) * step
             update = np.clip(update, -most, most)

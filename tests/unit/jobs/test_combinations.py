@@ -19,7 +19,7 @@ from agreeing import Agreeing
 from own_rules import damped
 from processor import patience_s
 from soaking import times
-from training_oracle import TENSORS, Federation, gradient
+from training_oracle import Federation, gradient
 from waiting import wait_for
 
 from bench.lines import Line, relay
@@ -283,7 +283,7 @@ def rounded(monkeypatch):
 
     def of(header, weighting, *others, make=NarrowUpdate.of):
         update = make(header, weighting, *others)
-        steps = update.steps.flat() * 2.0 ** (np.repeat(update.shifts, TENSORS) - header.f)
+        steps = update.steps.flat() * 2.0 ** (np.repeat(update.shifts, np.diff(update.steps.layout.offsets)) - header.f)
         updates.setdefault(header.base, {})[header.participant] = steps * weighting.group / header.num_examples
         return update
 

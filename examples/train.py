@@ -1,7 +1,4 @@
-"""A hospital's training job, started as `python train.py .network/org1 cancer hospital-1.npz`.
-
-To agree to another hospital's task without masks, add `plain-updates`.
-"""
+"""A hospital's training job, started as `python train.py .network/org1 cancer hospital-1.npz`."""
 
 import sys
 
@@ -9,10 +6,10 @@ import numpy as np
 
 import fabric_fl as fl
 
-profile, task, path, *accept = sys.argv[1:]
+profile, task, path = sys.argv[1:]
 data = np.load(path)
 
 with fl.connect(profile) as me:
-    result = me.train(task, (data["x"], data["y"]), holdout=(data["x_holdout"], data["y_holdout"]), accept=accept)
+    result = me.train(task, (data["x"], data["y"]), holdout=(data["x_holdout"], data["y_holdout"]))
     print(f"{me.msp_id}: model {result.number}, {result.digest}")
     print(result.scores[me.msp_id])

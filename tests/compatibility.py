@@ -218,7 +218,7 @@ def read(name: str, case: ET.Element) -> dict:
 def demo(engine: str, output: Path) -> list[str]:
     """Run the demo and return the digests of its committed models; none where it failed."""
     home = output / "network"
-    command = [sys.executable, "-m", "examples.demo", "--plain", "--home", str(home), "--output", str(output)]
+    command = [sys.executable, "-m", "examples.demo", "--home", str(home), "--output", str(output)]
     done = subprocess.run(command, cwd=ROOT, env={**os.environ, "ENGINE": engine}, check=False)
     if done.returncode:
         kept = tempfile.mkdtemp(prefix="fabric-fl-demo-logs-")

@@ -57,7 +57,7 @@ def run(home: Path, *, masked: bool, seed: int) -> DemoRun:
             training={"epochs": 4, "batch_size": 16, "learning_rate": 0.6},
             rounds=ROUNDS,
             budget=BUDGET,
-            masking={"groups": 1} if masked else None,
+            masking=masked,
             seed=seed,
         )
         result = network.train(TASK, {name: tuple(own) for name, own in gardens.items()}, holdout=0.25)

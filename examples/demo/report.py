@@ -59,9 +59,9 @@ def final_lines(run: DemoRun) -> Iterator[str]:
     yield ""
     yield f"Each model's accuracy is measured on the same {run.tested:,} other leaves. Payments are tokens."
     if run.result.committed.task.masking is None:
-        yield "A contribution of 1 is average. To allow scores, the task is not masked; `make demo-masked` masks it."
+        yield "A contribution of 1 is average. The task is not masked, so the gardens can read each other's updates."
     else:
-        yield f"No single garden can read an update. {scores.note}"
+        yield "A contribution of 1 is average. Updates are masked. No single garden can read an update."
     yield from (textwrap.fill(finding, _WIDTH) for finding in scores.findings)
     yield ""
     yield "An auditor checks the exported ledger, offline:"

@@ -1,6 +1,6 @@
 """The demo's command line: parse the options, run the demo, print its result, and write report.json.
 
-    python -m examples.demo [--masked] [--seed NUMBER] [--home FOLDER]
+    python -m examples.demo [--plain] [--seed NUMBER] [--home FOLDER]
 
 It ends everything that it started, also on Ctrl-C.
 """
@@ -35,9 +35,7 @@ def main() -> int:
     """
     description = "Gardens train one model on their own network."
     parser = argparse.ArgumentParser(prog="python -m examples.demo", description=description)
-    masks = parser.add_mutually_exclusive_group()
-    masks.add_argument("--plain", action="store_true", help="no masks, so that each update gets a score; the default")
-    masks.add_argument("--masked", action="store_true", help="mask the updates, which then cannot be scored")
+    parser.add_argument("--plain", action="store_true", help="no masks, so that the gardens can read each update")
     parser.add_argument("--seed", type=int, default=0, help="divide the leaves differently; from 0 to 2**32 - 1")
     parser.add_argument("--home", type=Path, help="keep the network, the exports and the log in this folder")
     parser.add_argument(
@@ -56,7 +54,7 @@ def main() -> int:
         home.mkdir(parents=True, exist_ok=True)
         logging.basicConfig(filename=home / "demo.log")
         try:
-            done = run(home.resolve(), masked=arguments.masked, seed=arguments.seed)
+            done = run(home.resolve(), masked=not arguments.plain, seed=arguments.seed)
         except FabricFLError as error:
             raise SystemExit(f"{error}\n{error.remedy}") from error
     seconds = time.monotonic() - began

@@ -102,6 +102,7 @@ def test_in_the_demo_all_gain_the_careless_garden_is_named_and_forgeries_fail(
     assert report["replay"] == {"rounds": 6, "identical": True}
     assert len(report["grades"]) == len(report["scores"]) == 7
     assert_forgeries_are_named(printed)
+    assert "No single garden can read an update" in printed
     assert len(printed.splitlines()) <= 40
     assert ("The gardens train in numpy. " in printed) == (library == "numpy")
     shown = re.search(r"^```\n(garden .*?)^```$", (ROOT / "README.md").read_text(), re.MULTILINE | re.DOTALL)[1]
@@ -111,19 +112,19 @@ def test_in_the_demo_all_gain_the_careless_garden_is_named_and_forgeries_fail(
 
 
 @pytest.mark.soak
-@pytest.mark.skipif(not SOAKING, reason="`make soak` runs the masked demo, too")
-def test_with_masks_the_gardens_are_paid_equally(
+@pytest.mark.skipif(not SOAKING, reason="`make soak` runs the plain demo, too")
+def test_without_masks_the_careless_garden_earns_nothing_for_training_either(
     tmp_path: Path, record_property: Callable[[str, object], None]
 ) -> None:
     record_property("count", 1)
     home = tmp_path / "network"
-    with started(home, tmp_path, "--masked") as demo:
+    with started(home, tmp_path, "--plain") as demo:
         printed, _ = demo.communicate(timeout=800)
     assert demo.returncode == 0, printed
     report = json.loads((tmp_path / "report.json").read_text())
     assert report["replay"] == {"rounds": 6, "identical": True}
-    assert max(report["paid"].values()) < 1.3 * min(report["paid"].values())  # only the pay for checking can differ
-    assert "No single garden can read an update" in printed
+    assert report["organisations"][-1]["paid"] == report["organisations"][-1]["checking"]
+    assert "The task is not masked" in printed
     assert_forgeries_are_named(printed)
     assert processes_about(home) == []
 

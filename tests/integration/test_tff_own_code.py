@@ -171,7 +171,7 @@ def test_a_model_fn_with_own_code_gives_tffs_weights(
     settings = {"momentum": 0.8} if optimizer == "sgdm" else {}
     optimizer = getattr(tff.learning.optimizers, f"build_{optimizer}")(0.02, **settings)
 
-    network["North"].create_task(task, model_fn, optimizer=optimizer, batch_size=8, **PLAIN)
+    network["North"].create_task(task, model_fn, optimizer=optimizer, batch_size=8, masking=False, **PLAIN)
     result = network.train(task, given, holdout=dict.fromkeys(given, given["North"]), model=model_fn)
 
     assert_close(result.model.get_weights(), fed_avg(model_fn, given, optimizer))

@@ -1,6 +1,7 @@
 """Checks that a Keras program trains in one form, and gets back what it has trained. They hold in Keras 2 and 3."""
 
 import pickle
+from functools import partial
 
 import numpy as np
 import pytest
@@ -62,15 +63,16 @@ class KerasProgramChecks:
     @pytest.fixture
     def me(self, tmp_path):
         with network_in_memory(tmp_path, None, names=["North"]) as network:
-            network["North"].creator.is_simulated = False
-            yield network["North"]
+            me = network["North"]
+            me.creator.is_simulated, me.create_task = False, partial(me.create_task, masking=False)
+            yield me
 
     def test_only_a_creator_outside_a_simulation_gets_a_note_to_share_the_models_code(self, keras, tmp_path):
         model = compiled(keras, scaled_dense(keras, 1))
         with network_in_memory(tmp_path, said := [], names=["North"]) as network:
             network["North"].create_task("simulated", model, **UNSCORED)
             network["North"].creator.is_simulated = False
-            network["North"].create_task("real", model, **UNSCORED)
+            network["North"].create_task("real", model, masking=False, **UNSCORED)
 
         assert [notice.split()[0] for notice in said if notice.code == "FL-NOTE-KERAS-FIT"] == ["real"]
 

@@ -73,7 +73,7 @@ def test_make_help_lists_every_target():
     shown = subprocess.run(["make"], cwd=ROOT, env=BY_HAND, capture_output=True, text=True, check=True).stdout
 
     listed = re.findall(r"^  make (\S+) ", shown, re.MULTILINE)
-    assert set(listed) == targets - {"demo-plain"}
+    assert set(listed) == targets - {"demo-masked"}
     assert listed[:4] == ["demo", "network-up", "network-down", "test"]
 
 

@@ -27,7 +27,7 @@ on_last_model: list[Callable[[], None]] = []
 
 
 @cache
-def _actor() -> tuple[ModuleType, Any, list[Any], list[Any]]:
+def actor() -> tuple[ModuleType, Any, list[Any], list[Any]]:
     """Return the training code, the model, and all organisations' training and held-out images, for a Flower client.
 
     They are loaded once in each worker process.
@@ -40,7 +40,7 @@ def _actor() -> tuple[ModuleType, Any, list[Any], list[Any]]:
 @clients.train()
 def train(message: Message, context: Context) -> Message:
     """Train the model in a Flower message for one epoch on this client's images, and reply with the new weights."""
-    code, model, training, _ = _actor()
+    code, model, training, _ = actor()
     examples = training[int(context.node_config["partition-id"])]
     code.set_weights(model, message.content["arrays"].to_numpy_ndarrays())
     code.fit(model, examples)
@@ -51,7 +51,7 @@ def train(message: Message, context: Context) -> Message:
 @clients.evaluate()
 def evaluate(message: Message, context: Context) -> Message:
     """Evaluate the model in a Flower message on this client's held-out images, and reply with loss and accuracy."""
-    code, model, _, held_out = _actor()
+    code, model, _, held_out = actor()
     examples = held_out[int(context.node_config["partition-id"])]
     code.set_weights(model, message.content["arrays"].to_numpy_ndarrays())
     metrics = MetricRecord({**code.evaluate(model, examples), "num-examples": code.count(examples)})
@@ -78,15 +78,20 @@ def _without_errors(replies: Any) -> list[Message]:
     return replies
 
 
+def first_weights(grid: Grid, count: int) -> list[np.ndarray]:
+    """Wait until so many clients have connected, and return the first weights."""
+    while len(list(grid.get_node_ids())) < count:
+        time.sleep(0.05)
+    with np.load(FIRST_WEIGHTS) as first:
+        return list(first.values())
+
+
 @server.main()
 def main(grid: Grid, _: Context) -> None:
     """Wait for all clients, train with FedAvg, and end the measurement."""
     run = Run.from_environment()
     count = run.organisations
-    while len(list(grid.get_node_ids())) < count:
-        time.sleep(0.05)
-    with np.load(FIRST_WEIGHTS) as first:
-        initial = ArrayRecord(list(first.values()))
+    initial = ArrayRecord(first_weights(grid, count))
     strategy = StrictFedAvg(min_train_nodes=count, min_evaluate_nodes=count, min_available_nodes=count)
     strategy.start(grid, initial, run.rounds, evaluate_fn=lambda _, arrays: models.append(arrays.to_numpy_ndarrays()))
     for callback in on_last_model:

@@ -126,6 +126,7 @@ def write(file: Path) -> str:
         summary.deployments,
         summary.comparison,
         _speed_table,
+        summary.private_targets,
         summary.targets,
         summary.fabric_beside_devnet,
         summary.over_seeds,

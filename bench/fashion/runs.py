@@ -18,6 +18,7 @@ FIRST_WEIGHTS = "first.npz"
 TOKENS = 100_000
 DEPLOYED_BUILT_IN, DEPLOYED_OWN_CODE = "deployed", "deployed-own-code"
 FLOWER_CLIENTS, FLOWER_RUNTIME, FLARE = "flower-clients", "flower-runtime", "flare"
+SCORED, SECAGG = "masked-scored", "flower-secagg"
 _FLOWER_PYTHON = "FLOWER_PYTHON"
 _SITES_PYTHONS = {
     DEPLOYED_BUILT_IN: "",
@@ -102,7 +103,7 @@ class Run:
     @property
     def needs_flower(self) -> bool:
         """Whether this simulation needs an environment that has Flower. Both runs with PyTorch use the same one."""
-        return self.program in ("flower", "flower-app") or self.has_pytorch
+        return self.program in ("flower", "flower-app", SECAGG) or self.has_pytorch
 
     @property
     def own_code(self) -> ModuleType:
@@ -155,8 +156,15 @@ TARGETS = (
     Run("flower-pytorch", "Flower's simulation", "flower-pytorch", rounds=PYTORCH_ROUNDS, times=3),
 )
 """The main simulations. They count only if they were measured in turns, at one Git commit."""
+_EXCHANGE = {"masking": True, "scoring": {"rule": "merit", "exchange": 1}}
+PRIVATE = (
+    Run(SCORED, "fabric-fl, built-in training, masked and scored", fields=_EXCHANGE, times=3),
+    Run(SECAGG, "Flower's simulation with SecAgg+", SECAGG, times=3),
+)
+"""The default of a paid task, and Flower's secure aggregation, which neither scores nor verifies."""
 COMPARISON = (
     *TARGETS,
+    *PRIVATE,
     _TFF,
     Run("steps", "bare training steps", "steps", times=3),
     Run("one-process", "fabric-fl, built-in training, without `processes`", has_processes=False),
@@ -215,4 +223,4 @@ CONVERGENCE = (
     *_algorithms("two-classes", 0.03, scaffold_rate=0.01),
 )
 
-SERIES = {"targets": TARGETS, "comparison": COMPARISON, "deployed": DEPLOYED, "convergence": CONVERGENCE}
+SERIES = {"targets": (*TARGETS, *PRIVATE), "comparison": COMPARISON, "deployed": DEPLOYED, "convergence": CONVERGENCE}

@@ -19,6 +19,8 @@ from bench.fashion.runs import (
     DEPLOYED_OWN_CODE,
     FLARE,
     FLOWER_CLIENTS,
+    SCORED,
+    SECAGG,
     SEEDS,
     TARGETS,
     Run,
@@ -32,6 +34,7 @@ SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two 
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
 _COSTS = ("seconds", "processor_seconds", "megabytes")
 _TIME_TARGETS = {"fabric-fl": 0.6, "fabric": 1.35, "own-code": 0.9, "own-pytorch": 1.05}
+_PRIVATE_TARGETS = {SECAGG: 0.6, "flower": 0.75}
 _ACCURACY_POINTS = 0.5
 _DEPLOYED_PEERS = {FLOWER_CLIENTS: "Flower's quickest clients", FLARE: "NVIDIA FLARE"}
 _SIMULATION = "Flower's simulation"
@@ -86,7 +89,7 @@ def has_convergence(saved: Saved) -> bool:
 
 def headline(saved: Saved) -> list[tuple[str, str, str]]:
     """Return the README's rows on whole jobs: the job, the quickest other framework, and the ratio of their times."""
-    rows = []
+    rows = [("a masked and scored job, simulated on devnet", peer, f"{ratio:.2f}") for peer, ratio in _private(saved)]
     if runs := _deployed(saved):
         seconds = {name: median(run["seconds"]) for name, run in runs.items()}
         quickest = min(_DEPLOYED_PEERS, key=seconds.__getitem__)
@@ -99,6 +102,20 @@ def headline(saved: Saved) -> list[tuple[str, str, str]]:
         )
         rows.append(("a job, simulated on Fabric", _SIMULATION, f"{fabric:.2f}"))
     return rows
+
+
+def _private(saved: Saved) -> list[tuple[str, float]]:
+    """Return each of Flower's simulations that is saved, with the time of the masked and scored run divided by its."""
+    runs = compared(saved)
+    peers = [runs[name] for name in _PRIVATE_TARGETS if name in runs and SCORED in runs]
+    return [(run.label, runs[SCORED][1]["seconds"] / theirs["seconds"]) for run, theirs in peers]
+
+
+def private_targets(saved: Saved) -> str:
+    """Return a Markdown table that says whether the masked and scored run meets its targets."""
+    limits = {run.label: _PRIVATE_TARGETS[run.name] for run in COMPARISON if run.name in _PRIVATE_TARGETS}
+    rows = [(peer, _judged(f"{time:.2f}", f"≤ {limits[peer]}", time <= limits[peer])) for peer, time in _private(saved)]
+    return markdown_table(("masked and scored, beside", "time ÷ theirs (target)"), rows) if rows else ""
 
 
 def _deployed(saved: Saved) -> Saved:

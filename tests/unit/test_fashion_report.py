@@ -37,7 +37,7 @@ def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
 def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     file = tmp_path / "runs.json"
     seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80], "fabric": [150, 130, 170]}
-    seconds |= {"own-pytorch": [110], "flower-pytorch": [100]}
+    seconds |= {"own-pytorch": [110], "flower-pytorch": [100], "masked-scored": [64], "flower-secagg": [128]}
     starts = {"fabric-fl": [10, 5, 10], "fabric": [50, 40, 40]}
     last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83, "flower-pytorch": 0.812}
     for run in (*COMPARISON, *CONVERGENCE):
@@ -53,13 +53,14 @@ def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.6, **missed**) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
     assert "| Keras: fabric-fl, your own `fit` | 0.88 (≤ 0.9) |" in printed
     assert "| PyTorch: fabric-fl, your own `fit` | 1.10 (≤ 1.05, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
-    assert re.findall(r"\d\.\d\d", pages["README.md"])[:3] == ["0.75", "1.10", "1.88"]
+    assert re.findall(r"\d\.\d\d", pages["README.md"])[:5] == ["0.50", "0.80", "0.75", "1.10", "1.88"]
+    assert "with SecAgg+ | 0.50 (≤ 0.6) |\n| Flower's simulation | 0.80 (≤ 0.75, **missed**) |" in printed
     assert (
         "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times"
         in pages["docs/measurements/measured.md"]
     )
     assert "`processes=2`, and Flower with 2 actors" in pages["docs/measurements/measured.md"]
-    assert "training, masked" not in pages["docs/measurements/measured.md"], "it was measured at another commit"
+    assert "training, masked |" not in pages["docs/measurements/measured.md"], "it was measured at another commit"
     assert "| Keras: Flower's simulation | 80.0% | 80 s | 99 s | 1.2 GB |" in pages["docs/measurements/measured.md"]
     assert "built-in training | 80.0% | 60 s (55 to 90) | 99 s | 1.2 GB |" in pages["docs/measurements/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measurements/measured.md"]

@@ -19,7 +19,7 @@ import sys, fabric_fl as fl, numpy as np
 weights = {"2.weight": np.zeros((2, 3), np.float32), "2.bias": np.zeros(2, np.float32)}
 with fl.connect() as me:
     members = {"trainers": [me.msp_id], "validators": sys.argv[2:]}
-    me.create_task(sys.argv[1], fl.weights_of(weights), rounds=2, budget=0, **members)
+    me.create_task(sys.argv[1], fl.weights_of(weights), rounds=2, budget=0, masking=False, **members)
 """
 
 

@@ -32,7 +32,7 @@ def main() -> None:
             os.kill(os.getpid(), signal.SIGKILL)
 
     with Participant.connect(folder, trainer=trainer(index), on_step=die) as me:
-        print(me.run(task).digest, flush=True)
+        print(me.run(task, accept="plain-updates").digest, flush=True)
 
 
 if __name__ == "__main__":

@@ -72,7 +72,7 @@ class Network:
 
         def take_part(index: int) -> None:
             with Participant.connect(self.folders[index], trainer=trainer(index)) as me:
-                me.run(task, stop=stop)
+                me.run(task, stop=stop, accept="plain-updates")
 
         with ThreadPoolExecutor(2) as pool:
             jobs = [pool.submit(take_part, index) for index in (0, 2)]

@@ -27,8 +27,7 @@ from tensorflow import keras
 model = keras.Sequential([keras.Input((4,)), keras.layers.Dense(1, "sigmoid")])
 model.compile("sgd", "binary_crossentropy")
 with fl.connect() as me:
-    me.create_task("plain", model, rounds={ROUNDS}, min_updates=3)
-    me.create_task("masked", model, rounds={ROUNDS}, masking=True)
+    me.create_task("masked", model, rounds={ROUNDS})
 END"""
 
 
@@ -74,8 +73,8 @@ def test_the_nodes_folder_passes_doctor_and_has_no_secret_of_the_server(node, sh
     assert "warning" not in node.run("fabric-fl doctor --profile ~/north").out
 
 
-@pytest.mark.parametrize("task", ["plain", "masked"])
-def test_every_model_has_the_nodes_update_although_its_job_is_killed(node, shells, task):
+def test_every_model_has_the_nodes_update_although_its_job_is_killed(node, shells):
+    task = "masked"
     log = node.folder / f"{task}.log"
     for name in ("South", "East"):
         shells[name].start(f"python job.py {task}")

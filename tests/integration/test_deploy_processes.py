@@ -59,7 +59,7 @@ def train_as_org2(network):
     """Create a task whose round needs both organisations, and take part until it has ended."""
     with Participant.connect(network.organization("org2"), trainer=NumpyTrainer((X, Y))) as me:
         me.register("Hospital 2")
-        me.create_task("cancer", describe_mlp([2, 1], seed=1), rounds=1, min_updates=2, q=2)
+        me.create_task("cancer", describe_mlp([2, 1], seed=1), rounds=1, min_updates=2, q=2, masking=False)
         me.run("cancer")
         assert me.ledger.latest_model("cancer").j == 1
 

@@ -19,11 +19,11 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from agreeing import Agreeing
 from network_in_memory import NAMES, network_in_memory
 from shared_worker import shared_worker
 from soaking import times
 
-from fabric_fl import Participant
 from fabric_fl._util.waivers import CHECKS, HOLDOUT_SHARE
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
@@ -136,7 +136,7 @@ class Trial:
         while True:
             stores = self.stores()
             try:
-                with Participant(
+                with Agreeing(
                     "Org2MSP",
                     self.network["South"].ledger,
                     private=site / "private",

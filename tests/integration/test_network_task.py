@@ -8,6 +8,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from agreeing import AGREE
 
 from fabric_fl import aggregation, network
 from fabric_fl.learning import describe_mlp
@@ -21,6 +22,7 @@ id: xor
 trainers: [Org1MSP, Org2MSP, Org3MSP]
 validators: [Org1MSP, Org2MSP, Org3MSP]
 q: 2
+masking: false
 k: 2
 min_updates: 2
 rounds: {ROUNDS}
@@ -63,7 +65,7 @@ def ended(folder):
     try:
         for number in (1, 2, 3):
             files = ("--data", f"train-{number}.npz", "--holdout", f"holdout-{number}.npz")
-            started.append(start(folder, number, "participant", "run", "xor", *files, "--wait"))
+            started.append(start(folder, number, "participant", "run", "xor", *files, "--wait", *AGREE))
         call(folder, 1, "task", "create", "task.yaml")
         watched = call(folder, 1, "round", "watch", "xor", lines=True)
         outputs = [process.communicate(timeout=150)[0] for process in started]
@@ -133,7 +135,7 @@ def test_a_data_file_without_arrays_is_named(folder, ended):
     (folder / "broken.npz").write_text("no arrays")
     environment = {**os.environ, "FABRIC_FL_PROFILE": ".network/org1"}
     result = subprocess.run(
-        [COMMAND, "participant", "run", "xor", "--data", "broken.npz"],
+        [COMMAND, "participant", "run", "xor", "--data", "broken.npz", *AGREE],
         cwd=folder,
         env=environment,
         capture_output=True,

@@ -21,7 +21,7 @@ def network():
 @pytest.mark.parametrize(
     ("task", "form", "fields"),
     [
-        ("plain", "fit", {"trainers": ["North"]}),
+        ("plain", "fit", {"trainers": ["North"], "masking": False}),
         ("eight", "client", {"trainers": ["North"], "bits": 8, **BOUND}),
         ("masked", "fit", {"masking": {"groups": 1}, "bits": 16, **BOUND}),
     ],
@@ -36,7 +36,9 @@ def test_a_job_allocates_at_most_three_times_its_model(network, task, form, fiel
 def test_a_job_that_also_scores_allocates_little_more_than_three_times_its_model(network):
     """In the third round, it also compares its own update with the others'."""
     north = network["North"]
-    north.create_task("scored", fl.weights_of(memory_job.model()), rounds=3, validators=["North"], min_updates=3)
+    north.create_task(
+        "scored", fl.weights_of(memory_job.model()), rounds=3, validators=["North"], min_updates=3, masking=False
+    )
 
     peak, *_ = peaks_of(network, "scored", {"North": "scores", "South": "unmeasured", "East": "unmeasured"})
 

@@ -59,7 +59,7 @@ def test_expiring_certificates_are_renewed_and_no_transaction_is_lost(
             me.register("hospital")
             other.register("practice")
             wait_for(lambda: len(me.ledger.participants()) == 2)
-            me.create_task("study", fl.weights_of({"w": np.ones(3, np.float32)}), rounds=1)
+            me.create_task("study", fl.weights_of({"w": np.ones(3, np.float32)}), rounds=1, masking=False)
         earlier = saved("earlier.npz")
         before = {finding.problem for finding in check_certificates(home, now)}
         assert len(before) > 10

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from agreeing import Agreeing
 from devnet_tasks import three_organisations, undisturbed
 from organisations import ORGANISATIONS, TASK, specification, trainer
 from soaking import SOAKING
 
-from fabric_fl import Participant
 from fabric_fl.aggregation import AggregationWorker, write
 from fabric_fl.blobs import BlobStore
 from fabric_fl.learning import describe_mlp
@@ -76,7 +76,7 @@ def committed(folder: Path, order: tuple[str, ...], worker: AggregationWorker) -
     turns = Turns(order)
 
     def take_part(me: str) -> None:
-        participant = Participant(
+        participant = Agreeing(
             me,
             ledgers[me],
             private=folder / me / "private",

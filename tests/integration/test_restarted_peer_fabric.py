@@ -71,7 +71,7 @@ def test_a_command_and_a_guest_write_through_the_restarted_peer_and_the_audit_ho
     assert len(invalid_transactions(home)) >= 2
 
     with fl.connect(home / "org2") as me:
-        me.create_task("after", describe_mlp([4, 1]), rounds=1)
+        me.create_task("after", describe_mlp([4, 1]), rounds=1, masking=False)
         me.export_audit("after", tmp_path / "audit.tar")
     verdict = verify(tmp_path / "audit.tar")
     assert verdict.holds, verdict

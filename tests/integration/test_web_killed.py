@@ -10,11 +10,11 @@ import urllib.parse
 import urllib.request
 
 import pytest
+from agreeing import Agreeing
 from coordinator_command import serving
 from organisations import patients, task_specification
 from waiting import wait_for
 
-from fabric_fl import Participant
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger.mirror import Mirror
 from fabric_fl.testing import Network
@@ -29,7 +29,7 @@ def participants(tmp_path_factory):
     """Two organisations and a task that serves as a template."""
     with Network(2, command=None) as network:
         people = [
-            Participant.connect(network.organization(name), trainer=NumpyTrainer(patients(index), patients(index + 9)))
+            Agreeing.connect(network.organization(name), trainer=NumpyTrainer(patients(index), patients(index + 9)))
             for index, name in enumerate(network.names)
         ]
         people[0].ledger.init_consortium()

@@ -3,11 +3,11 @@
 import threading
 
 import pytest
+from agreeing import Agreeing
 from browser import browser, needs_chromium
 from coordinator_command import serving
 from organisations import FlippedBit, patients, task_specification
 
-from fabric_fl import Participant
 from fabric_fl.audit import verify
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.testing import Network
@@ -29,7 +29,7 @@ def network():
 def participants(network):
     """Three hospitals, of which the third always sums wrongly."""
     people = [
-        Participant.connect(network.organization(name), trainer=NumpyTrainer(patients(index), patients(index + 9)))
+        Agreeing.connect(network.organization(name), trainer=NumpyTrainer(patients(index), patients(index + 9)))
         for index, name in enumerate(network.names)
     ]
     people[0].ledger.init_consortium()

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import numpy as np
 import pytest
+from agreeing import AGREE
 from flower_app import CLASSIC, INITIAL, assert_same, run_with_flower, saved, write_app
 from waiting import wait_for
 
@@ -75,7 +76,7 @@ def process(folder, *arguments, program=MAIN):
         ([], {"options": "eta=0.3"}),
         (["--masked"], {"options": f"eta=0.3, tau=0.001, {INITIAL}", "source": CLASSIC}),
     ],
-    ids=["plain", "masked-classic"],
+    ids=["default", "masked-classic"],
 )
 def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_holds(
     network_for, tmp_path, masked, written
@@ -97,7 +98,7 @@ def test_three_jobs_give_flowers_model_although_one_is_killed_and_the_audit_hold
             codes = [each.wait() for each in (east, north, south)]
 
     assert codes == [0, 0, 0], [(tmp_path / name / "log").read_text()[-2000:] for name in NAMES]
-    assert ("To hide the updates, add `--masked`" in (tmp_path / "North" / "log").read_text()) is not bool(masked)
+    assert network["North"].ledger.task(task).masking is not None
     expected = run_with_flower(apps["North"], 3)
     for name in NAMES:
         assert_same(ours := saved(tmp_path / name), expected, expected.keys() - {"train", "evaluate"})
@@ -135,7 +136,7 @@ def test_the_others_learn_of_a_member_that_stops_early_and_each_committed_round_
         (tmp_path / name / f"stop-before-{number}").touch()
 
     def job(name, *more):
-        where = ["--task", task, "--profile", network[name].profile, *masked]
+        where = ["--task", task, "--profile", network[name].profile, *(masked or ["--plain", *AGREE])]
         return process(tmp_path / name, "run", app, *where, f"--node-config=partition-id={NAMES.index(name)}", *more)
 
     def log(name):
@@ -167,8 +168,8 @@ def test_a_job_reports_that_its_strategy_drops_its_own_reply(network, tmp_path):
     app = write_app(tmp_path / "app", changes=late, source=CLASSIC)
     where = {"task": "late", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
     arguments = ["--task", "late", "--profile", network["South"].profile, "--node-config", "partition-id=1"]
-    with process(tmp_path / "South", "run", app, *arguments):
-        result = fl.flower.run(app, **where, create=True, trainers=["North", "South"])
+    with process(tmp_path / "South", "run", app, *arguments, *AGREE):
+        result = fl.flower.run(app, **where, create=True, masking=False, trainers=["North", "South"])
 
     assert [sentence.partition(".")[0] for sentence in result.differences] == [
         "your strategy drops your reply in round 2, without effect"
@@ -185,7 +186,7 @@ def test_a_fork_of_the_client_app_gets_no_threads_of_grpc(network, tmp_path):
     app = write_app(tmp_path / "app", options=ALONE, changes=[("\n    gradient = x.T", forking)])
     where = ["--task", "forks", "--profile", network["North"].profile, "--node-config", "partition-id=0"]
 
-    with process(tmp_path, "run", app, *where, "--create", "--fields", "trainers=['North']") as job:
+    with process(tmp_path, "run", app, *where, "--create", "--plain", "--fields", "trainers=['North']") as job:
         assert job.wait() == 0, (tmp_path / "log").read_text()
 
 
@@ -194,7 +195,7 @@ def test_ctrl_c_ends_a_job_without_waiting_for_its_training(network, tmp_path):
     where = ["--task", "interrupted", "--profile", network["North"].profile, "--node-config", "partition-id=0"]
     app = write_app(tmp_path / "app", options=ALONE)
 
-    with process(tmp_path, "run", app, *where, "--create", "--fields", "trainers=['North']") as job:
+    with process(tmp_path, "run", app, *where, "--create", "--plain", "--fields", "trainers=['North']") as job:
         wait_for(lambda: (tmp_path / "hanging").exists() or job.poll() is not None, 300)
         job.send_signal(signal.SIGINT)
         assert job.wait() == 130
@@ -231,7 +232,7 @@ def test_participant_serve_runs_an_app(network, tmp_path):
     where = {"task": "served", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
 
     with process(tmp_path / "South", "participant", "serve", "--monitor", "off", "--profile", network["South"].profile):
-        result = fl.flower.run(app, **where, create=True, trainers=["North", "South"])
+        result = fl.flower.run(app, **where, create=True, masking=False, trainers=["North", "South"])
 
     assert [len(row["trainers"]) for row in result.history] == [2] * 4
     assert_same(saved(tmp_path), run_with_flower(app, 2), ["w", "b"])
@@ -245,7 +246,9 @@ def creators_task(network, tmp_path_factory):
     where = {"task": "config", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
     config = {"lr": 0.1, "data.noise": 0.0}
     with contextlib.chdir(folder):
-        fl.flower.run(app, **where, create=True, trainers=["North"], run_config=config, withhold="rounds")
+        fl.flower.run(
+            app, **where, create=True, masking=False, trainers=["North"], run_config=config, withhold="rounds"
+        )
     assert "rounds" not in network["South"].ledger.task("config").config
     return app, where
 
@@ -257,7 +260,13 @@ def test_a_new_task_publishes_only_the_texts_that_its_creator_names(network, tmp
     where = {"task": "texts", "profile": network["North"].profile, "node_config": {"partition-id": 0}}
 
     fl.flower.run(
-        app, **where, create=True, trainers=["North"], run_config={"rounds": 1, "token": "t-4711"}, publish="step"
+        app,
+        **where,
+        create=True,
+        masking=False,
+        trainers=["North"],
+        run_config={"rounds": 1, "token": "t-4711"},
+        publish="step",
     )
 
     public = network["South"].ledger.task("texts").config
@@ -295,7 +304,16 @@ def test_a_joiners_app_must_suit_the_task(creators_task, base, changes, argument
 
 def test_a_joiner_that_weights_updates_does_not_join_a_task_that_does_not(network, tmp_path):
     plain_mean = write_app(tmp_path / "plain", "FedTrimmedAvg", "beta=0.1")
-    where = ["--task", "mean", "--create", "--profile", network["North"].profile, "--node-config", "partition-id=0"]
+    where = [
+        "--task",
+        "mean",
+        "--create",
+        "--plain",
+        "--profile",
+        network["North"].profile,
+        "--node-config",
+        "partition-id=0",
+    ]
 
     with process(tmp_path, "run", plain_mean, *where), pytest.raises(FlowerAppError, match="gives other models"):
         fl.flower.run(write_app(tmp_path / "app"), task="mean", profile=network["South"].profile)
@@ -307,12 +325,12 @@ def test_a_client_of_another_organisation_gets_a_config_only_after_accepting_it(
             return [parameters[0] + config.get("noise", 1.0) + 1], 1, {}
 
     weights = fl.weights_of([np.zeros(1)])
-    network["North"].create_task("client", weights, trainers=["South"], rounds=1, config={"noise": 0.0})
+    network["North"].create_task("client", weights, trainers=["South"], rounds=1, masking=False, config={"noise": 0.0})
 
     with fl.connect(network["South"].profile) as south:
         with pytest.raises(fl.FabricFLError, match=r'`config`: \{"noise": 0\.0\}'):
             south.train("client", client=Client(), accept=True)
-        assert south.train("client", client=Client(), accept="task-config").model[0] == 1
+        assert south.train("client", client=Client(), accept=("task-config", "plain-updates")).model[0] == 1
 
 
 def test_a_joiner_that_asks_for_masks_does_not_train_in_a_plain_task(network, tmp_path):
@@ -325,6 +343,7 @@ def test_a_joiner_that_asks_for_masks_does_not_train_in_a_plain_task(network, tm
             "--task",
             "open",
             "--create",
+            "--plain",
             "--profile",
             network["North"].profile,
             "--node-config",
@@ -395,7 +414,7 @@ def test_a_pin_that_excludes_the_installed_flower_names_the_versions_that_fit(ne
 def test_after_a_lost_reply_the_advised_command_funds_the_task_once(network, tmp_path):
     north, app = network["North"], write_app(tmp_path / "app", options=ALONE)
     where = ["--task", "lost", "--profile", north.profile, "--node-config", "partition-id=0"]
-    creation = ["--create", "--budget", 40, "--fields", "trainers=['North']"]
+    creation = ["--create", "--budget", 40, "--plain", "--fields", "trainers=['North']"]
     balance, tasks = north.balance(), len(north.ledger.tasks())
 
     with process(tmp_path, "run", app, *where, *creation, program=LOSING_A_REPLY + MAIN) as job:

@@ -42,13 +42,13 @@ def train_and_revoke(home: Path, export: Path) -> None:
 
     def take_part(site: int) -> None:
         with fl.connect(home / f"org{site + 1}") as me:
-            me.train("revoked", declared_records(site), model=line, fit=fit_line)
+            me.train("revoked", declared_records(site), model=line, fit=fit_line, accept="plain-updates")
 
     for site in range(len(NAMES)):
         with fl.connect(home / f"org{site + 1}") as me:
             me.declare(PURPOSE, declared_records(site))
     with fl.connect(home / "org1") as north, ThreadPoolExecutor(len(NAMES)) as pool:
-        create_for_purpose(north, "revoked", min_updates=len(NAMES))
+        create_for_purpose(north, "revoked", min_updates=len(NAMES), masking=False)
         list(pool.map(take_part, range(len(NAMES))))
         command(home, "participant", "revoke", PURPOSE, "1")
         north.export_audit("revoked", export)

@@ -69,7 +69,8 @@ def create_keras(home: Path, task: str) -> dict:
         model = keras_model(is_normalised=task == "keras-normalised")
         fields = {"loss": "mean_squared_error"} | ({"masking": {"groups": 1}} if task == "keras-masked" else {})
     with fl.connect(home / "org1") as me:
-        return me.create_task(task, model, **COMMON | fields).to_json()
+        plain = {} if me.ledger.find_task(task) else {"masking": False}  # Calls for earlier releases did not say it.
+        return me.create_task(task, model, **COMMON | plain | fields).to_json()
 
 
 def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
@@ -82,7 +83,9 @@ def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
     def take_part(site: int) -> Any:
         own = {"model": compiled_model} if task == "keras-own-fit" else {}
         with fl.Participant.connect(home / f"org{site + 1}", on_step=on_step) as me, suppress(Stopped):
-            return me.train(task, records(site, 2 * SIZES[site]), holdout=records(site, 12, 100), **own)
+            return me.train(
+                task, records(site, 2 * SIZES[site]), holdout=records(site, 12, 100), accept="plain-updates", **own
+            )
         return None
 
     with patient_validators(), ThreadPoolExecutor(len(NAMES)) as pool:
@@ -111,7 +114,7 @@ def leave(folder: Path) -> None:
         with Network(len(NAMES), directory=home, command=None):
             register(home)
             with fl.connect(home / "org1") as me:
-                me.create_task("freed", describe_mlp([2, 1], "mean_squared_error"), **COMMON)
+                me.create_task("freed", describe_mlp([2, 1], "mean_squared_error"), masking=False, **COMMON)
             train(home, "freed")
             expected = {task: {"record": create_keras(home, task)} for task in KERAS_TASKS}
             for task in KERAS_TASKS:

@@ -19,6 +19,7 @@ import numpy as np
 from leave import pack
 
 from fabric_fl import Participant, audit
+from fabric_fl._util.waivers import CHECKS, PLAIN_UPDATES
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import LogTrainer, NoData, NumpyTrainer, TrainingTask, allowing
@@ -116,7 +117,7 @@ def run(home: Path, task: str, kind: str, running: str) -> None:
     def take_part(site: int) -> None:
         trainer = trainer_for(home, task, kind, site)
         with Participant.connect(home / f"org{site + 1}", trainer=trainer, on_wait=lambda _: None) as me:
-            me.run(running, accept=True)
+            me.run(running, accept=(*CHECKS, PLAIN_UPDATES))
             if running == "numpy":
                 me.benefit(running)
 
@@ -130,7 +131,7 @@ def finish(home: Path, task: str) -> None:
     link = LINK if task.startswith("crossed") else ""
     file.write_text(f"id: {task}\ntrainers: [{', '.join(NAMES)}]\n{TASKS[task]}\n{link}\n")
     with open_session(home / "org1") as session, allowing(FACTORY):
-        draft = resolve(session.ledger, read_task_file(file))
+        draft = resolve(session.ledger, read_task_file(file, plain=task in ("keras", "leave-one-out")))
         if count_data(session.ledger, session.store, session.reader, draft) is None:
             run(home, task, "counts", Question(session.ledger, task).counts.id)
         ready = count_data(session.ledger, session.store, session.reader, draft)

@@ -261,7 +261,9 @@ def create(home: Path, task: str) -> dict:
     program = PROGRAMS[task]
     with fl.connect(home / "org1") as me:
         model = fl.weights_of(program.build())
-        return me.create_task(task, model, rounds=ROUNDS, seed=1, min_updates=len(NAMES), **program.fields).to_json()
+        plain = {} if me.ledger.find_task(task) else {"masking": False}  # Calls for earlier releases did not say it.
+        fields = {"rounds": ROUNDS, "seed": 1, "min_updates": len(NAMES)} | plain | program.fields
+        return me.create_task(task, model, **fields).to_json()
 
 
 def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
@@ -275,12 +277,21 @@ def train(home: Path, task: str, stopped_in: int | None = None) -> Any:
     def take_part(site: int) -> Any:
         with fl.Participant.connect(home / f"org{site + 1}", on_step=on_step) as me, suppress(Stopped):
             if program.fit is None:
-                return me.train(task, client=Client(site))
+                return me.train(task, client=Client(site), accept="plain-updates")
             scoring = {"holdout": records(site, 12, 100), "evaluate": program.evaluate} if program.evaluate else {}
             fit = (NAMES[site] == "East" and program.east_fit) or program.fit
             data, examples = records(site, SIZES[site]), program.examples[site]
             rule = program.fields.get("aggregation")
-            return me.train(task, data, model=program.build, fit=fit, examples=examples, rule=rule, **scoring)
+            return me.train(
+                task,
+                data,
+                model=program.build,
+                fit=fit,
+                examples=examples,
+                rule=rule,
+                accept="plain-updates",
+                **scoring,
+            )
         return None
 
     with patient_validators(), ThreadPoolExecutor(len(NAMES)) as pool:

@@ -67,7 +67,7 @@ def train(home: Path, task: str, stopped_in: int | None = None) -> None:
     def take_part(site: int) -> None:
         with Participant.connect(home / f"org{site + 1}", trainer=own_trainer(site), on_step=on_step) as me:
             try:
-                me.run(task)
+                me.run(task, accept="plain-updates")
             except Stopped:
                 return
 
@@ -130,7 +130,9 @@ def leave(folder: Path) -> None:
                 for task, fields in HALF_DONE.items():
                     budget = {} if task == "scaffold" else {"budget": 1000}
                     model = describe_mlp([2, 1], "mean_squared_error")
-                    me.create_task(task, model, rounds=5, seed=1, min_updates=len(NAMES), **budget, **fields)
+                    me.create_task(
+                        task, model, rounds=5, seed=1, min_updates=len(NAMES), masking=False, **budget, **fields
+                    )
             for task in HALF_DONE:
                 train(home, task, STOPPED_IN)
             for task in APPROVED:

@@ -42,7 +42,7 @@ def main(profile, task, form):
         if form != "unmeasured":  # Tracing is slow.
             gc.set_threshold(700, 10, 10)  # Python 3.11's default, which CI has raised
             tracemalloc.start()
-        me.train(task, accept=True, **options)
+        me.train(task, accept=("revealed-update", "plain-updates"), **options)
     print(tracemalloc.get_traced_memory()[1] / (4 * ARRAYS * LENGTH))
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property, partial
 
 from fabric_fl._util.command_text import command_line
@@ -213,6 +213,12 @@ def way_for_idle_group(ledger: FLLedger, status: TaskStatus) -> WayOn | None:
     return None
 
 
+def remainder(task: Task, j: int) -> tuple[int, int]:
+    """Return the rounds and the reward budget of a task that continues `task` from its model `j`, by default."""
+    left = max(1, task.rounds - j)
+    return left, task.budget * left // task.rounds
+
+
 def continuation(
     ledger: FLLedger, task: Task, absent: tuple[str, ...] = (), *, restart: bool = False, hint: str = ""
 ) -> WayOn:
@@ -256,6 +262,8 @@ def continuation(
     verb = "restart" if restart else "continue"
     what = f"{verb} {name_of(task)} " + ("without " + all_of(absent) if absent else "in a new task")
     button = Button(capitalised(verb) + (" without them" if absent else " in a new task"), "go_on", given)
+    if budget := remainder(task, ledger.head(task.id).j)[1]:
+        button = replace(button, text=f"{button.text}, and lock {budget:,} tokens")
     return WayOn(what, (task.sponsor,), joined(" ", filter(None, prices)), command, button)
 
 

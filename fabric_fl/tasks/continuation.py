@@ -6,7 +6,8 @@ validators' quorum. `head.j` is the number of models committed so far.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from typing import Any
 
 from fabric_fl.aggregation import digest
@@ -14,6 +15,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.group_plans import fewest_updates, has_former_default, next_groups
+from fabric_fl.reporting.ways_on import remainder
 from fabric_fl.tasks.exchange_choice import inherited_wish
 from fabric_fl.tasks.guard_choice import inherited_choice, inherited_lengths, with_guard
 from fabric_fl.tasks.inheritance import inheritable_fields
@@ -37,6 +39,7 @@ def next_task(
     sitting_out: Collection[str] = (),
     lengths: Lengths | None = None,
     redrawn: bytes | None = None,
+    changes: Mapping[str, int] | None = None,
 ) -> TaskDraft:
     """Draft a task that continues training for an earlier task's remaining rounds, or that repeats its analysis.
 
@@ -51,6 +54,7 @@ def next_task(
         sitting_out: Organisations that no longer train, but still validate.
         lengths: What the earlier task's guard had found at that model.
         redrawn: New initial weights, from which the new task trains all rounds again, for the remaining reward budget.
+        changes: The new task's `rounds` or `budget`, in place of what remains.
 
     Raises:
         FabricFLError: Too few trainers or no validators remain (FL-TASK-FEW), or this kind of model cannot be continued
@@ -58,7 +62,8 @@ def next_task(
     """
     # The hook `again` builds a new, unfitted analysis. A linked analysis (`crossing`) cannot be repeated this way.
     if (again := kind_of(task.model.kind).hooks.again) and task.adds_up and task.crossing is None:
-        return _repeat_analysis(task, again, name, without, including)
+        repeated = _repeat_analysis(task, again, name, without, including)
+        return replace(repeated, spec=repeated.spec | dict(changes or {}))
     if not kind_of(task.model.kind).continues:
         raise FabricFLError(
             f"a model of the kind {task.model.kind} depends on the organisations that took part, so it cannot "
@@ -72,7 +77,7 @@ def next_task(
         raise FabricFLError("no trainer would be left", code="FL-TASK-FEW", remedy="Name others: --with ORG.")
     spec = inheritable_fields(task)
     require_no_own_rule(spec)
-    left, initial = max(1, task.rounds - head.j), redrawn or newest
+    (left, budget), initial = remainder(task, head.j), redrawn or newest
     spec |= {
         "id": name,
         "trainers": trainers,
@@ -81,9 +86,12 @@ def next_task(
         "k": min(task.k, len(trainers)),
         "min_updates": min(task.min_updates, task.k, len(trainers)),
         "rounds": task.rounds if redrawn else left,
-        "budget": task.budget * left // task.rounds,
+        "budget": budget,
+        **(changes or {}),
         "model": {**spec["model"], "initial": digest(initial), "size": len(initial)},
     }
+    if task.horizon_rounds == task.rounds < spec["rounds"]:  # The updates of all rounds are still kept.
+        spec["horizon_rounds"] = spec["rounds"]
     if task.masking is not None and plain:
         del spec["masking"]
         spec.pop("bits", None)

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import hashlib
 import io
 import json
+import re
 import zipfile
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
@@ -12,6 +12,7 @@ from typing import Any
 
 import yaml
 
+from fabric_fl.aggregation import digest
 from fabric_fl.data import DataSpec, SchemaError
 from fabric_fl.data.schemafile import schema_of
 from fabric_fl.errors import FabricFLError
@@ -24,9 +25,12 @@ from fabric_fl.ledger.coin_selection import entries_covering
 from fabric_fl.ledger.mirror import MirrorContract, Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import privacy_sentences
 from fabric_fl.tasks.create import checked_draft
+from fabric_fl.tasks.exchange_choice import Wish
 from fabric_fl.tasks.guard_choice import is_guard_default, with_guard
+from fabric_fl.tasks.mask_obstacles import obstacle_to_masks
 from fabric_fl.tasks.named_settings import with_explicit_names, with_named_settings
 from fabric_fl.tasks.notices import task_notices
+from fabric_fl.tasks.own_draw import seed_of
 from fabric_fl.tasks.own_rules import require_no_own_rule
 from fabric_fl.tasks.running_statistics import with_statistics
 from fabric_fl.tasks.stop_rule import as_written, in_column_unit
@@ -34,7 +38,6 @@ from fabric_fl.tasks.taskfields import (
     FIELDS,
     MAX_WEIGHT_RATIO,
     NO_DEADLINE,
-    default_max_examples,
     default_rule,
     require_enough_for_rule,
     with_defaults,
@@ -42,6 +45,7 @@ from fabric_fl.tasks.taskfields import (
 from fabric_fl.tasks.taskfile import GROUPS, TaskDraft
 from fabric_fl.tasks.update_width import inherited_width
 from fabric_fl.tasks.value_range import with_range
+from fabric_fl.web.typed_values import as_id, field_error, whole_number
 from fl_chaincode import canonical
 from fl_chaincode.args import MAX_LIST
 from fl_chaincode.caller import Caller
@@ -60,6 +64,34 @@ from fl_chaincode.specification import (
 from hlf.osutil.strictyaml import loads
 
 TABLE, IMAGES = "table", "images"
+MASKED, UNSCORED, PLAIN = "masked", "hidden", "plain"
+"""The answers to who can read an update: nobody, with or without a score exchange, or the other organisations."""
+LABELS = {
+    "id": "Name",
+    "hidden": "Units of the hidden layer",
+    "purpose": "Purpose",
+    "trainers": "They train",
+    "validators": "They check and score",
+    "k": "Trainers selected for a round",
+    "min_updates": "Smallest number of updates for a model",
+    "q": "Validators that must compute the same result",
+    "rounds": "Largest number of rounds",
+    "patience_s": "Deadline, in seconds",
+    "budget": "Tokens to pay in all",
+    "optimizer": "Optimizer",
+    "learning_rate": "Learning rate",
+    "epochs": "Epochs per round",
+    "batch_size": "Batch size",
+    "max_examples": "Largest number of examples per trainer",
+    "server_learning_rate": "Server's learning rate",
+    "parts": "Number of masked groups",
+    "byzantine": "Dishonest trainers that it withstands",
+    "norm": "Longest update",
+    "horizon_rounds": "Rounds for which updates are kept",
+}
+"""What the form, and its errors, call each field."""
+_IN_CONTRACT = re.compile(r"specification\.([\w.]+)")
+_FORM_NAMES = {"server.learning_rate": "server_learning_rate", "masking.groups": "parts"}
 _NUMBERS = fields_of(Task, int)
 _SIMPLE = tuple(name for name in fields_of(Task, int, str) if name not in ("data", "sponsor"))
 """The task's integer and text fields, which map directly to form fields."""
@@ -107,8 +139,8 @@ def draft_from_form(
         values: The form's fields by name, except the trainers and the validators.
         trainers: MSP IDs of the trainers.
         validators: MSP IDs of the validators.
-        blob: Returns the initial model of the copied task, whose record is in the field `like`. Pass None if the draft
-            needs only that model's digest.
+        blob: Returns the initial model for a copy of the task whose record is in the field `like`. Pass None if the
+            draft needs only that model's digest.
 
     Raises:
         ModelError: There is no such model.
@@ -142,16 +174,19 @@ def draft_from_form(
         del spec["patience_s"]
     spec.setdefault("start", None)
     spec.pop("masking", None)
-    # A non-empty `groups` turns on secure aggregation. The number of groups is `parts`, or `groups` if `parts` is 1.
-    # Without `parts`, a `groups` of 1 leaves it to the default.
-    if groups := values.get("groups", "").strip():
+    if values.get("purpose", "").strip():
+        spec["purpose"] = as_id(values["purpose"], "a purpose")
+    if values.get("updates") != PLAIN:
         parts = values.get("parts", "").strip()
-        count = _parse_whole_number(groups if parts in ("", "1") else parts)
-        spec["masking"] = {} if (groups, parts) == ("1", "") else {"groups": count}
+        spec["masking"] = {"groups": _parse_whole_number(parts)} if parts else {}
         if tuple(sorted(trainers)) == tuple(like.get("trainers", ())):  # New groups could reveal updates.
             spec["masking"] = _with_listed_groups(spec["masking"], like.get("masking") or {})
+        if like and not like.get("masking"):
+            spec.pop("sending", None)
     elif like and not like.get("masking"):
         spec.setdefault("sending", None)  # A copy also keeps its two steps.
+    _require_consistent(spec, values)
+    wish: Wish = "if possible" if values.get("updates") == MASKED else "never"
     if like:
         spec.pop("bits", None)
         spec |= inherited_width(like, is_masked="masking" in spec)
@@ -166,15 +201,16 @@ def draft_from_form(
             )
         if spec.get("stop"):
             spec["stop"] = spec["stop"] | in_column_unit(spec["stop"], None, Task.from_json(like))
-        draft = _copy(_completed(spec if rule else spec | {"aggregation": like["aggregation"]}), like, guard, blob)
-        return replace(draft, defaults=_omitted(spec))
+        completed = _completed(spec if rule else spec | {"aggregation": like["aggregation"]})
+        draft = _copy(completed, like, guard, blob, is_redrawn=bool(values.get("redraw")))
+        return replace(draft, defaults=_omitted(spec), exchange=wish).as_new()
     terms = None
     columns = values.get("columns", "").strip()
     if columns and values.get("template", TABLE) == TABLE:
         schema = schema_of(loads(columns, "the columns", SchemaError))
         terms = DataSpec(schema)
         spec["data"] = terms.to_text()
-        described = describe_model_of(schema, NUMPY, _integer_field(values, "hidden"))
+        described = describe_model_of(schema, NUMPY, _integer_field(values, "hidden"), _seed(values))
     else:
         described = _model_from_form(values)
     spec["model"], initial = described.encoded()
@@ -182,7 +218,52 @@ def draft_from_form(
         spec["aggregation"] = default_rule(described.kind, terms, is_built=True, has_noise=False)
     completed = _completed(spec)
     completed["quantisation"] = with_range(completed, initial, is_named=False)
-    return TaskDraft(with_guard(completed, initial, guard), initial, defaults=_omitted(spec))
+    return TaskDraft(with_guard(completed, initial, guard), initial, defaults=_omitted(spec), exchange=wish).as_new()
+
+
+def _require_consistent(spec: Mapping[str, Any], values: Mapping[str, str]) -> None:
+    """Raise an error, in the form's words, if its fields contradict each other."""
+    trainers, validators = len(spec["trainers"]), len(spec["validators"])
+    for name in ("trainers", "validators"):
+        if not spec[name]:
+            raise field_error(f"no organisation is ticked under “{LABELS[name]}”", "Tick at least one.")
+    for name in _NUMBERS:
+        if isinstance(spec.get(name), str) and name in LABELS:
+            raise field_error(f"“{LABELS[name]}” needs a whole number")
+    ranges = {
+        "k": (1, trainers),
+        "min_updates": (1, spec.get("k", trainers)),
+        "q": (validators // 2 + 1, validators),
+    }
+    for name, (low, high) in ranges.items():
+        if not low <= spec.get(name, low) <= high:
+            remedy = "Leave it empty, so that it follows the organisations that you have ticked."
+            raise field_error(f"“{LABELS[name]}” must be from {low} to {high}", remedy)
+    plain = "choose “Let the others read the updates”"
+    if not values.get("updates"):
+        raise field_error("updates can only be hidden among three or more trainers", f"To train anyway, {plain}.")
+    if "masking" in spec:
+        # `start` has no effect under masks, and a copy gets the `bits` that suit it.
+        chosen = {name: value for name, value in spec.items() if name not in ("start", "bits")}
+        if obstacle := obstacle_to_masks(chosen):
+            words = re.sub(r"`([\w-]+)`", lambda name: f"“{LABELS.get(name[1], name[1])}”", obstacle)
+            raise field_error(f"the updates cannot be hidden, because {words}", f"Change that, or {plain}.")
+
+
+def in_form_words(verdict: Verdict) -> Verdict:
+    """Return a verdict whose message calls each field of the specification as the form does."""
+
+    def label(path: re.Match[str]) -> str:
+        name = _FORM_NAMES.get(path[1], path[1].rpartition(".")[2])
+        return f"“{LABELS[name]}”" if name in LABELS else path[0]
+
+    message = _IN_CONTRACT.sub(label, verdict.message)
+    return verdict if message == verdict.message else replace(verdict, message=message, remedy="Correct that field.")
+
+
+def _seed(values: Mapping[str, str]) -> int:
+    """Return the seed of the initial weights. It follows from the name, so that no two tasks start alike."""
+    return seed_of(values.get("id", "").strip())
 
 
 def _completed(given: Mapping[str, Any]) -> dict[str, Any]:
@@ -199,19 +280,27 @@ def _omitted(given: Mapping[str, Any]) -> frozenset[str]:
 
 
 def _copy(
-    spec: dict[str, Any], like: Mapping[str, Any], guard: bool | None, blob: Callable[[Task], bytes] | None
+    spec: dict[str, Any],
+    like: Mapping[str, Any],
+    guard: bool | None,
+    blob: Callable[[Task], bytes] | None,
+    *,
+    is_redrawn: bool,
 ) -> TaskDraft:
-    """Return the draft of a task that starts from the first model of the task `like`."""
-    if blob is None:  # A dry run needs no true lengths, and no range.
+    """Return the draft of a task that starts from the first model of the task `like`, or from a new draw of it."""
+    if blob is None:  # A dry run needs no true weights, no true lengths, and no range.
+        spec["model"] = spec["model"] | ({"initial": digest(str(spec["id"]).encode())} if is_redrawn else {})
         has_guard = is_guard_default(spec) if guard is None else guard
         spec.pop("guard", None)
         spec["quantisation"] = {name: value for name, value in spec["quantisation"].items() if name != "wide"}
         return TaskDraft(spec | ({"guard": {"v": GUARD_RULE, "first": [1, 1]}} if has_guard else {}), b"")
     initial = blob(Task.from_json(like))
-    spec |= {"server": with_statistics(spec, initial)[0]}
+    spec |= {"server": with_statistics(spec, initial)[0], "model": spec["model"] | {"initial": digest(initial)}}
     if "wide" in spec["quantisation"]:  # The copy's rule may allow none.
         spec["quantisation"] = with_range(spec, initial, is_named=False)
-    return TaskDraft(with_guard(spec, initial, guard, like.get("guard", {}).get("usual")), initial)
+    return TaskDraft(
+        with_guard(spec, initial, guard, None if is_redrawn else like.get("guard", {}).get("usual")), initial
+    )
 
 
 def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
@@ -225,15 +314,29 @@ def form_of(task: Mapping[str, Any] | None = None) -> dict[str, str]:
         **_OPTIONS,
         **{name: str(item) for name, item in record["aggregation"].items()},
         **dict.fromkeys(("rule", *_AUTOMATIC) if task is None else (), ""),
-        **({"max_examples": ""} if task and task["max_examples"] == default_max_examples(task) else {}),
+        **dict.fromkeys(() if task is None else _following_trainers(task), ""),
         "id": "",
         "patience_s": "" if record["patience_s"] == NO_DEADLINE else str(record["patience_s"]),
         "guard": "" if task is None else _guard_choice(task),
         "server_learning_rate": record["server"]["learning_rate"],
         "scoring": record["scoring"]["rule"],
-        "groups": "1" if record.get("masking") else "",
+        "updates": MASKED if task is None else _updates_choice(task),
         "parts": str(record["masking"]["groups"]) if record.get("masking") else "",
     }
+
+
+def _following_trainers(task: Mapping[str, Any]) -> list[str]:
+    """Return the fields in which a task has the default for its organisations. A copy leaves them empty."""
+    names = ("k", "q", "min_updates", "max_examples")
+    return [
+        name
+        for name in names
+        if with_defaults({field: value for field, value in task.items() if field != name})[name] == task[name]
+    ]
+
+
+def _updates_choice(task: Mapping[str, Any]) -> str:
+    return PLAIN if not task.get("masking") else MASKED if task["scoring"].get("exchange") else UNSCORED
 
 
 def _with_listed_groups(masking: dict[str, Any], original: Mapping[str, Any]) -> dict[str, Any]:
@@ -312,15 +415,17 @@ def dry_run(snapshot: Snapshot, caller: Caller, spec: Mapping[str, Any]) -> Verd
     return Verdict(True, existing is not None, notices=tuple(filter(None, notes)), task=task)
 
 
-def to_zip(draft: TaskDraft) -> bytes:
-    """Return a ZIP archive with the task file, model and data specification that `fabric-fl task create` needs."""
-    folder = draft.spec["id"]
+def task_files(draft: TaskDraft) -> dict[str, bytes]:
+    """Return by name the task file, model and data specification that `fabric-fl task create` needs."""
     model = draft.spec["model"]
     written = _without_none(draft.spec)
     written["model"] = {"kind": model["kind"], "architecture": "model.json", "loss": model["loss"]}
     written["model"]["initial"] = "initial.safetensors"
     written["training"] = with_explicit_names(written)
-    written.setdefault("start", "at once")
+    if "masking" in written:
+        written["scoring"].setdefault("exchange", False)
+    else:
+        written.setdefault("start", "at once")
     written.pop("unit", None)  # It follows from the schema.
     if "masking" not in written:
         written["masking"] = False
@@ -333,14 +438,18 @@ def to_zip(draft: TaskDraft) -> bytes:
     if "data" in written:
         files["data.json"] = written["data"].encode()
         written["data"] = "data.json"
-    files |= {
+    return files | {
         "task.yaml": yaml.safe_dump(written, sort_keys=False, allow_unicode=True).encode(),
         "model.json": model["architecture"].encode(),
         "initial.safetensors": draft.initial,
     }
-    packed_ = io.BytesIO()
+
+
+def to_zip(draft: TaskDraft) -> bytes:
+    """Return a ZIP archive with a folder that has the `task_files`."""
+    folder, packed_ = draft.spec["id"], io.BytesIO()
     with zipfile.ZipFile(packed_, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, content in files.items():
+        for name, content in task_files(draft).items():
             archive.writestr(zipfile.ZipInfo(f"{folder}/{name}", (1980, 1, 1, 0, 0, 0)), content)
     return packed_.getvalue()
 
@@ -354,11 +463,8 @@ def _without_none(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _model_from_form(values: Mapping[str, str]) -> ModelDescription:
-    """Return the neural network for images or tables that the new-task form asks for, with its initial weights.
-
-    The weights are seeded by the task's ID, so that the same form always gives the same model.
-    """
-    seed = int.from_bytes(hashlib.sha256(values.get("id", "").strip().encode()).digest()[:8], "big")
+    """Return the neural network for images or tables that the new-task form asks for, with its initial weights."""
+    seed = _seed(values)
 
     def size(name: str) -> int:
         return _integer_field(values, name)
@@ -392,8 +498,7 @@ def _nested_settings_from_form(part: type[Value], names: Iterable[str], values: 
 
 
 def _parse_whole_number(text: str) -> int | str:
-    digits = "".join(text.split()).replace("\N{RIGHT SINGLE QUOTATION MARK}", "").replace("'", "")
-    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 19 else text.strip()
+    return text.strip() if (number := whole_number(text)) is None else number
 
 
 def _normalise_decimal(text: str) -> str:

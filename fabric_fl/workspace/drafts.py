@@ -8,8 +8,9 @@ from __future__ import annotations
 import datetime
 import secrets
 import shutil
+from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -119,6 +120,13 @@ class Drafts:
         write_atomically(folder / SCHEMA, schema, mode=PRIVATE)
         write_atomically(folder / TASK, task, mode=PRIVATE)
         return folder / TASK
+
+    def keep_sent(self, task: str, person: Actor, files: Mapping[str, bytes]) -> None:
+        """Store the files of a training task that waits for its initial counts, as a sent draft without a table."""
+        draft = self.create("", task, person)
+        for name, content in files.items():
+            write_atomically(self.folder(draft.id) / name, content, mode=PRIVATE)
+        self.save(replace(draft, task=task))
 
     def delete(self, draft_id: str) -> None:
         """Delete a draft analysis and its task files, if it exists."""

@@ -1,13 +1,16 @@
-"""Find what each stored table is needed for."""
+"""Find what each stored table is needed for, and which copies of tables the private folder holds."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
+from fabric_fl.jobs.cleanup.table_copies import TableCopy, stored_copies
 from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.workspace.drafts import Drafts
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.saved_mappings import CHECK_SUFFIX, ChoiceStore
+
+__all__ = ["CHECK", "CHOSEN", "DRAFT", "JOB", "PAUSED", "TableCopy", "TableUse", "stored_copies", "table_uses"]
 
 JOB, PAUSED, CHOSEN, CHECK, DRAFT = "job", "paused", "chosen", "check", "draft"
 """A table is read by a job, waits for a paused one, is chosen for taking part or for checking a model, or is that of an

@@ -148,7 +148,7 @@ def test_a_vote_for_new_tokens_can_be_withdrawn_and_opposed(pages, market):
 def test_a_vote_is_begun_and_shown_on_the_page_that_it_concerns(pages, market):
     person = Visitor(pages)
     review = pages.get(f"/tokens/issue?to={ORG3}&amount=2,000", **person.cookie).headers["Location"]
-    assert "Shall Org3MSP get 2,000 new tokens?" in person.press(*person.decisions(f"/tokens/issue{review}")[0])
+    assert "Shall Org3MSP get 2 000 new tokens?" in person.press(*person.decisions(f"/tokens/issue{review}")[0])
     assert "already done" in person.read(f"/tokens/issue{review}").said
 
     (vote,) = person.decisions(f"/tokens/vote_on_order?buyer={ORG1}&order=o&outcome=settle")
@@ -340,12 +340,19 @@ def test_task_page_has_buttons_to_cancel_elect_validators_and_continue(tmp_path)
         assert "/decide/cancel" not in dict(person.decisions(f"/tasks/{TASK}"))
 
         body = urllib.parse.urlencode(
-            [*(forms["/decide/go_on"] | {"trainers": ORG1}).items(), ("trainers", ORG3), ("trainers", ORG4)]
+            [
+                *(
+                    forms["/decide/go_on"] | {"trainers": ORG1, "origin": "newest", "rounds": "7", "budget": "0"}
+                ).items(),
+                ("trainers", ORG3),
+                ("trainers", ORG4),
+            ]
         )
         made = pages.post("/decide/go_on", body, **person.cookie)
         assert made.headers["Location"].startswith(f"/tasks/{TASK}-2?done=")
         assert "continues from model 0 of t1" in person.read(made.headers["Location"]).said
         assert scenario.read("tasks:Read", f"{TASK}-2")["trainers"] == [ORG1, ORG3, ORG4]
+        assert [scenario.read("tasks:Read", f"{TASK}-2")[name] for name in ("rounds", "budget")] == [7, 0]
         assert scenario.head()["status"] == "cancelled"
 
 

@@ -10,7 +10,9 @@ from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import join
 from fabric_fl.learning import DataError
 from fabric_fl.ledger import FLLedger
+from fabric_fl.ledger.taskgroup import name_of
 from fabric_fl.tasks.tabular.counts_task import totals_model
+from fabric_fl.tasks.tabular.earlier_counts import counts_for
 from fl_chaincode.records import Task
 
 
@@ -18,7 +20,7 @@ def require_counted(ledger: FLLedger, task: Task) -> None:
     """Check that the column histograms in a task's specification equal the result of its preliminary counting task.
 
     The histograms determine how numeric columns are scaled. The check recomputes the digest of the counting task's
-    committed model from them. A task without histograms passes.
+    committed model from them. A task without histograms passes. One that has borrowed some must match their own task.
 
     Raises:
         DataError: The counts differ from the committed ones, or were never committed (FL-DATA-CONSTANTS).
@@ -34,6 +36,13 @@ def require_counted(ledger: FLLedger, task: Task) -> None:
         expected = totals_model(totals, len(model.included), masked=counting.masking is not None)
         if digest(encode(expected)) == model.digest:
             return
+    elif (
+        counting is not None
+        and name_of(counting) != task.id
+        and counts_for(ledger, counting.id, terms.schema) == terms.counts
+    ):
+        require_counted(ledger, ledger.task(name_of(counting)))
+        return
     raise DataError(
         f"the scaling of {task.id} does not match its initial counts",
         code="FL-DATA-CONSTANTS",

@@ -86,11 +86,11 @@ def describe_requested(request: ModelRequest) -> ModelDescription:
     usual = 0 if request.private else 16  # With noise, fewer weights learn better, because each gets noise.
     units = usual if hidden is None else hidden.integer(0, MAX_UNITS)
     if request.terms.policy is not None:
-        return describe_q_network(request.terms.policy, request.kind, units)
-    return describe_model_of(request.terms.schema, request.kind, units)
+        return describe_q_network(request.terms.policy, request.kind, units, request.seed)
+    return describe_model_of(request.terms.schema, request.kind, units, request.seed)
 
 
-def describe_q_network(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> ModelDescription:
+def describe_q_network(policy: Policy, kind: str = NUMPY, hidden: int = 16, seed: int = 0) -> ModelDescription:
     """Return the architecture and initial weights of a Q-network, which estimates each action's value in a state.
 
     Raises:
@@ -108,7 +108,8 @@ def describe_q_network(policy: Policy, kind: str = NUMPY, hidden: int = 16) -> M
             code="FL-MODEL-SHAPE",
             remedy="Name them in the task's file, such as `state: [wear, planned work]`; or name the model's files.",
         )
-    return describe_mlp([len(policy.state), *([hidden] if hidden else []), len(policy.actions)], "mean_squared_error")
+    layers = [len(policy.state), *([hidden] if hidden else []), len(policy.actions)]
+    return describe_mlp(layers, "mean_squared_error", seed)
 
 
 def describe_image_model(

@@ -37,6 +37,7 @@ class ModelDescription:
         noise_obstacle: Why the model cannot be trained with differential privacy; "" if no reason is known.
         earlier: Returns the description that 0.5.0 made of the same model, if that differs, for a task that exists.
         adapted: The names of the Keras `Normalization` layers whose statistics of records the task would publish.
+        draw: Returns the description with the initial weights of a seed; None if its author has chosen the weights.
     """
 
     kind: str
@@ -47,6 +48,7 @@ class ModelDescription:
     noise_obstacle: str = ""
     earlier: Callable[[], ModelDescription] | None = field(default=None, compare=False, repr=False)
     adapted: tuple[str, ...] = field(default=(), compare=False, repr=False)
+    draw: Callable[[int], ModelDescription] | None = field(default=None, compare=False, repr=False)
 
     def to_spec(self, blob: HasDigest) -> dict[str, Any]:
         """Return the `model` field of a task specification, with the digest and size of the initial weights' blob."""
@@ -75,6 +77,7 @@ class ModelRequest:
             task; None if the file names no schema.
         trainers: Number of organisations that train.
         private: Whether the task trains with DP-SGD.
+        seed: The seed of a network's initial weights.
     """
 
     kind: str
@@ -82,3 +85,4 @@ class ModelRequest:
     terms: DataSpec | None
     trainers: int
     private: bool = False
+    seed: int = 0

@@ -10,6 +10,7 @@ from functools import lru_cache
 from fabric_fl.data.population import Population
 from fabric_fl.data.words import heading
 from fabric_fl.ledger.client import FLLedger
+from fabric_fl.ledger.taskgroup import COUNTS
 from fl_chaincode.records import Task
 
 
@@ -44,8 +45,30 @@ def may_share_people(task: Task, other: Task, same_populations: Collection[str] 
         return True
     if one.population is not None and two.population is not None:
         return two.population.id in {one.population.id, *same_populations}
-    shared = one.columns.keys() & two.columns.keys()
+    shared = (one.columns.keys() & two.columns.keys()).difference(map(heading, (*uncounted(task), *uncounted(other))))
     return len(shared) > 1 or any(subject.columns[name] for name in shared for subject in (one, two))
+
+
+def uncounted(task: Task) -> tuple[str, ...]:
+    """Return the columns for which a task's initial counts are zeros, because earlier sums could be subtracted."""
+    return uncounted_in(task.model.architecture) if task.model.kind == COUNTS else ()
+
+
+def uncounted_in(architecture: str) -> tuple[str, ...]:
+    """Return the `uncounted` columns, given the architecture of the initial counts."""
+    try:
+        return tuple(map(str, json.loads(architecture)["without"]))
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return ()
+
+
+def shared_columns(names: Collection[str], other: Task) -> set[str]:
+    """Return those of these columns that another task sums, too; all of them if its columns are unknown."""
+    subject = _population_and_columns(other.data)
+    if subject is None:
+        return set(names)
+    summed = subject.columns.keys() - set(map(heading, uncounted(other)))
+    return {name for name in names if heading(name) in summed}
 
 
 @dataclass(frozen=True)

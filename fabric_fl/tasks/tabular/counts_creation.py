@@ -16,9 +16,14 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.taskgroup import Question, require_not_ended
 from fabric_fl.models import CommittedModels
+from fabric_fl.reporting.model_quality import terms_of
 from fabric_fl.tasks.create import raise_if_warning_is_error
+from fabric_fl.tasks.resolve import task_of
 from fabric_fl.tasks.tabular.counts_task import counting_spec, describe_counts, totals_of
+from fabric_fl.tasks.tabular.earlier_counts import columns_to_leave_out, subtractable_tasks, with_earlier_counts
 from fabric_fl.tasks.taskfile import TaskDraft
+from fl_chaincode.errors import FLError
+from fl_chaincode.records import Task
 
 
 def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
@@ -27,6 +32,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     The histograms (initial counts) determine how numeric columns are standardised. They come from a preliminary
     counting task, which the first call creates. A draft is returned unchanged if it has no schema, is a linked
     analysis, already has counts (as a copy of another task does), or has a schema that says how all numbers are scaled.
+    A training task does without any counts that could reveal a member's totals, as `earlier_counts.py` describes.
 
     Raises:
         LedgerRefused: The contract refuses the counting task.
@@ -41,10 +47,17 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
     schema = terms.schema
     task = Question(ledger, draft.spec["id"]).counts  # This also finds a task that an earlier version created.
     if task is None:
+        created = terms_of(existing.data) if (existing := ledger.find_task(draft.spec["id"])) else None
+        if created is not None and created.uncounted == terms.uncounted:  # It was created without counts of its own.
+            return draft.with_terms(replace(terms, counts=created.counts, counted=created.counted))
         raise_if_warning_is_error(draft)
-        version = kind_of(draft.spec["model"]["kind"]).counts
-        described = describe_counts(schema, version)
-        spec = counting_spec(draft.spec, described.to_spec(store.put(encode(described.initial))), schema, version)
+        kind, without = kind_of(draft.spec["model"]["kind"]), set[str]()
+        if kind.is_trained and (others := _subtractable_tasks(ledger, draft, terms)):
+            without = columns_to_leave_out(terms, others)
+            if (scaled := with_earlier_counts(ledger, terms, others)) or len(without) == len(schema.columns):
+                return draft.with_terms(scaled or terms)
+        described = describe_counts(schema, kind.counts, without)
+        spec = counting_spec(draft.spec, described.to_spec(store.put(encode(described.initial))), schema, kind.counts)
         task = ledger.create_task(spec | {"data": terms.uncounted.to_text()})
     name = task.id
     if task.data != terms.uncounted.to_text():
@@ -60,6 +73,14 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
         return None
     totals = totals_of(CommittedModels(ledger, reader, task).read(newest.j), len(newest.included), schema)
     return draft.with_terms(replace(terms, counts=totals, counted=name))
+
+
+def _subtractable_tasks(ledger: FLLedger, draft: TaskDraft, terms: DataSpec) -> list[Task]:
+    spec = counting_spec(draft.spec, describe_counts(terms.schema).encoded()[0], terms.schema)
+    try:
+        return subtractable_tasks(ledger, task_of(spec | {"data": terms.uncounted.to_text()}))
+    except FLError:  # The contract says what is wrong with such a task.
+        return []
 
 
 def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +26,7 @@ from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.learning.tabular.local_table import OwnTable, needs_log_error
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
+from fabric_fl.ledger.exposure.populations import uncounted_in
 from fabric_fl.ledger.taskgroup import COUNTS, counts_id
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import read_json, write_json
@@ -35,13 +36,15 @@ __all__ = ["CountsTrainer", "counting_spec", "describe_counts", "totals_model", 
 _F = KINDS[COUNTS].task["quantisation"]["f"]
 
 
-def describe_counts(schema: Schema, version: int = 1) -> ModelDescription:
+def describe_counts(schema: Schema, version: int = 1, without: Collection[str] = ()) -> ModelDescription:
     """Return the model description for the task that sums column histograms. Its "model" is a vector of counts, all 0.
 
     `version` is the counting method: 1 publishes small counts as 0, and 2 rounds all counts to multiples of three.
+    For the columns in `without`, all organisations send zeros.
     """
     length = sum(width(column) for column in schema.columns)
-    architecture = {"length": length} | ({"v": version} if version > 1 else {})
+    architecture: dict[str, Any] = {"length": length} | ({"v": version} if version > 1 else {})
+    architecture |= {"without": sorted(without)} if without else {}
     return ModelDescription(COUNTS, json.dumps(architecture), "none", totals_model([0] * length, 1))
 
 
@@ -164,7 +167,13 @@ class CountsTrainer:
         if not sent_before:
             self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
             write_json(_counts_file(self._folder, schema, version), join(counts, schema), mode=READABLE, durable=True)
-        return join(counts, schema)
+        return join(as_sent(counts, task.architecture), schema)
+
+
+def as_sent(counts: Counts, architecture: str) -> Counts:
+    """Return an organisation's histograms, with zeros for the columns that the counting task leaves out."""
+    without = uncounted_in(architecture)
+    return {name: (0,) * len(cells) if name in without else cells for name, cells in counts.items()}
 
 
 def version_of(architecture: str) -> int:

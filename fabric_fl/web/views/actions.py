@@ -6,7 +6,6 @@ that has the button.
 
 from __future__ import annotations
 
-import re
 import secrets
 import threading
 from collections import OrderedDict
@@ -28,6 +27,7 @@ from fabric_fl.web.auth.roles import for_role, may_request, require_signing
 from fabric_fl.web.auth.sessions import Person
 from fabric_fl.web.backend import Members, Organisation
 from fabric_fl.web.state import Service
+from fabric_fl.web.typed_values import as_id, task_name, whole_number
 from fabric_fl.workspace import actions, trading
 from fabric_fl.workspace.actions import ActionResult
 from fabric_fl.workspace.users import ADMINISTRATOR, ANALYST, APPROVER, UserStore
@@ -36,30 +36,8 @@ from fl_chaincode.records import Motion, Participant, Task
 _PART = "part"
 """The decision to take part, which has a separate page instead of an entry in `DECISIONS`."""
 _MAX_OUTCOMES = 1000
-_ID = re.compile(r"[a-z0-9][a-z0-9-]{0,62}")
-_GROUPED = re.compile(
-    r"[0-9]{1,3}(?:([,.' \N{RIGHT SINGLE QUOTATION MARK}\N{NO-BREAK SPACE}\u202f])[0-9]{3})(?:\1[0-9]{3})*"
-)
 OWN_STORE = "its own store"
 """Shown in place of the blob store's path, which pages do not reveal."""
-
-
-def as_id(text: str, what: str) -> str:
-    """Return typed words as an ID of the ledger, so that "Churn research" is "churn-research" in every form.
-
-    Raises:
-        FabricFLError: The text cannot be an ID. The message calls it `what`.
-    """
-    if not _ID.fullmatch(name := "-".join(text.lower().split())):
-        remedy = "Use up to 63 letters from a to z, digits and hyphens, and begin with a letter or a digit."
-        raise FabricFLError(f"“{text}” cannot be {what}", code="FL-PAGE-FIELD", remedy=remedy)
-    return name
-
-
-def whole_number(text: str) -> int | None:
-    """Return the number in a text of up to 15 digits, which may be grouped as in 2,000; None for any other text."""
-    digits = re.sub(r"\D", "", text) if _GROUPED.fullmatch(text := text.strip()) else text
-    return int(digits) if digits.isascii() and digits.isdigit() and len(digits) < 16 else None
 
 
 class FormFields:
@@ -151,9 +129,17 @@ def _continue_task(own: Organisation, form: FormFields) -> ActionResult[Task]:
     if ticked := frozenset(form.several("trainers")):
         before = frozenset(own.connected.ledger.task(task).trainers)
         without, including = tuple(sorted(before - ticked)), tuple(sorted(ticked - before))
-    name, plain, restart = form.text("name"), form.ticked("plain"), form.ticked("restart")
+    origin = form.optional("origin")
     return actions.continue_task(
-        own.connected, task, name, without=without, including=including, plain=plain, restart=restart
+        own.connected,
+        task,
+        task_name(form.text("name")),
+        without=without,
+        including=including,
+        plain=form.ticked("plain"),
+        best=origin == "best",
+        restart=origin == "restart" or form.ticked("restart"),
+        changes={name: form.number(name) for name in ("rounds", "budget") if form.optional(name)},
     )
 
 

@@ -10,7 +10,6 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs.cleanup.table_copies import TableCopy, stored_copies
 from fabric_fl.jobs.supervisor import JobStore
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.reporting.budgets import StatementLine, likelihood_factor, meaning, statement
@@ -27,7 +26,7 @@ from fabric_fl.workspace import actions
 from fabric_fl.workspace.actions import ActionResult
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.table_store import FileRefused, StoredTable, TableStore
-from fabric_fl.workspace.table_uses import DRAFT, JOB, TableUse, table_uses
+from fabric_fl.workspace.table_uses import DRAFT, JOB, TableCopy, TableUse, stored_copies, table_uses
 from fabric_fl.workspace.users import ADMINISTRATOR, APPROVER, DATA_MANAGER, READER, ROLES
 from fl_chaincode.codec import Record
 from fl_chaincode.records import Budget, Declaration, Task

@@ -81,7 +81,7 @@ def test_a_draft_is_that_of_the_text_also_in_the_form_for_a_new_task(tmp_path):
     drafted = draft_schema(tmp_path / "table.csv", "late").to_yaml()
 
     assert draft_schema(tmp_path / "table.parquet", "late").to_yaml() == drafted
-    assert drafted_columns((tmp_path / "table.parquet").read_bytes(), "late")["schema"] == drafted
+    assert drafted_columns(tmp_path / "table.parquet", "late")["schema"] == drafted
 
 
 def test_other_columns_may_hold_anything(tmp_path, schema, expected):

@@ -27,7 +27,7 @@ from hlf.devnet.identity import Organization
 
 ORGANISATION = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
 DEAD_ENDS = (403, 404, 405, 500)
-LAST = ("/delete", "/remove", "/roles", "/decide/suspend", "/decide/withdraw", "/logout")
+LAST = ("/delete", "/decide/suspend", "/decide/withdraw", "/roles", "/remove", "/logout")
 """The endings of the addresses whose buttons take away what others need, in the order in which they are pressed."""
 NO_CHANNEL = re.compile(r"/tasks/[^/]+/audit")
 """The audit file needs a channel's blocks; tests/integration/test_web_task_browser.py downloads one."""
@@ -125,9 +125,13 @@ def test_no_link_and_no_button_is_refused_missing_or_broken(role, tmp_path, monk
         invitation = Invitation.from_bytes(owner.send("/members/invite", guest="Guest").body)
         owner.send("/members/asks", content=Request(invitation.digest, "Guest", "", ENTRY).text)
         ask(desk, "stroke")
+        pages.people.users.invite("Ben", ["reader"], "Eve")
         visitor = Visitor(pages) if role is None else Visitor(pages).come_in("Anna", role)
 
         buttons, statuses = follow_links(visitor)
+        # Logging in needs a passkey, and a change to oneself ends the session.
+        own = tuple(f"/people/{each.id}/" for each in pages.people.users.colleagues() if each.name == "Anna")
+        buttons = [button for button in buttons if not button[1].startswith(("/login", *own))]
         buttons.sort(key=lambda button: [button[1].endswith(ending) for ending in reversed(LAST)])
         pressed = {button: press(visitor, *button).status for button in buttons}
 

@@ -46,7 +46,7 @@ ROUTES = {
     "GET /tasks": READS,
     "GET /tasks/new": READS,
     "GET /tasks/new/files": READS,
-    "POST /tasks/new/columns": READS,  # reads a table in memory
+    "POST /tasks/new/columns": MANAGER | ASKER,
     "GET /tasks/{task}": READS,
     "GET /tasks/{task}/audit": READS,
     "GET /tasks/{task}/calculator": READS,

@@ -123,9 +123,8 @@ def test_the_web_server_itself_reads_no_table(pages, monkeypatch):
     for name in ("sheet_layouts", "text_layouts"):
         monkeypatch.setattr(reader, name, None)
     owner = Visitor(pages, pages.log_in().token)
-    token = {"X_Form_Token": pages.people.form_token(owner.session), **owner.headers()}
 
-    assert pages.ask("POST", "/tasks/new/columns?target=died", TABLE.replace(CELL, "40"), **token).json["schema"]
+    assert owner.send("/tasks/new/columns", file=owner.add(TABLE.replace(CELL, "40")), target="died").json["schema"]
     draft = owner.send("/ask", file=owner.add(TABLE.replace(CELL, "40"))).headers["Location"]
     owner.send(draft, kind="along", target="died", patients="Ward 3")
     assert [owner.get(draft).status, owner.get(f"{draft}/plan").status] == [200, 200]
@@ -156,7 +155,7 @@ def test_each_table_route_obeys_its_declared_owner_and_reading_process(pages, mo
     ):
         method, path = route.split()
         path = path.format(task="heart" if "/check" in path else "stroke", draft=draft)
-        has_body = method == "PUT" or path == "/tasks/new/columns"  # The table itself is sent, not an ID.
+        has_body = method == "PUT"  # The table itself is sent, not an ID.
         if has_body:
             token = {"X_Form_Token": pages.people.form_token(who.session), **who.headers()}
             answer = pages.ask(method, f"{path}?name=t.csv&target=died", TABLE.replace(CELL, "40"), **token)

@@ -23,7 +23,7 @@ _BEYOND_CHANCE, _WITHIN_CHANCE, _MARGIN = 3.1, 2.3, 2.0
 _FEWEST = 15
 """The records needed beside those with the commonest label. With fewer, a rare outcome could fail by chance."""
 
-_MOST_OUTPUTS = 1000
+_MOST_OUTPUTS, _ATTEMPTS = 1000, 3
 
 
 class Agreement(NamedTuple):
@@ -51,21 +51,25 @@ def agreement(predictions: Array, labels: Array) -> Agreement | None:
 
 
 class LabelTest:
-    """A validator's verdict on its labels. What one model has shown of them holds for the later ones.
-
-    Attributes:
-        is_passed: Whether a model has clearly predicted them, so that no further one needs to be tested.
-    """
+    """A validator's verdict on its labels. What one model has shown of them holds for the later ones."""
 
     def __init__(self) -> None:
-        self.is_passed = self._has_beaten_chance = False
+        self._is_passed = self._has_beaten_chance = False
+        self._untested = 0  # models that have allowed no test
+
+    @property
+    def is_due(self) -> bool:
+        """Whether a further model's predictions could change the verdict."""
+        return not self._is_passed and self._untested < _ATTEMPTS
 
     def verdict(self, found: Agreement | None) -> bool | None:
         """Return True if the labels are clearly predicted, False if they look shuffled, and otherwise None."""
-        if found is not None:
+        if found is None:
+            self._untested += 1
+        else:
             clear = _CLEAR * sqrt(found.records)
             self._has_beaten_chance |= found.deviations >= _BEYOND_CHANCE
-            self.is_passed |= found.deviations >= max(clear, _BEYOND_CHANCE)
+            self._is_passed |= found.deviations >= max(clear, _BEYOND_CHANCE)
             if not self._has_beaten_chance and found.deviations < min(_WITHIN_CHANCE, clear - _MARGIN):
                 return False
-        return self.is_passed or None
+        return self._is_passed or None

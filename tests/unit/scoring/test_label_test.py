@@ -4,7 +4,7 @@ import numpy as np
 import pytest
 from separate_jobs import NAMES, separate_jobs
 
-from fabric_fl.learning import describe_mlp
+from fabric_fl.learning import DataError, NumpyTrainer, describe_mlp
 from fabric_fl.scoring.label_test import Agreement, LabelTest, agreement
 
 RANDOM = np.random.default_rng(0)
@@ -70,8 +70,11 @@ def patients(seed, *, shift=0.0, is_shuffled=False):
 
 @pytest.mark.parametrize(("masking", "is_tested"), [(False, True), (True, True), (False, False)])
 def test_shuffled_labels_lose_the_doubt_and_a_rarer_outcome_keeps_it(tmp_path, monkeypatch, masking, is_tested):
+    def no_predictions(*_):
+        raise DataError("a custom loss has no predictions", code="FL-DATA-HOLDOUT")
+
     if not is_tested:
-        monkeypatch.setattr(LabelTest, "verdict", lambda *_: None)
+        monkeypatch.setattr(NumpyTrainer, "holdout_answers", no_predictions)
     tables = dict(
         zip(NAMES, (patients(0, shift=1.5), patients(1), patients(2), patients(3, is_shuffled=True)), strict=True)
     )
@@ -87,3 +90,4 @@ def test_shuffled_labels_lose_the_doubt_and_a_rarer_outcome_keeps_it(tmp_path, m
     # The first model is so bad that even the shuffled labels improve it, half as much as the others.
     assert paid["West"] < 0.6 if is_tested else paid["West"] > 0.9
     assert paid["North"] > 0.8
+    assert scores["West"].contribution is not None

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Sequence
+from itertools import pairwise
 from math import prod
 
 import numpy as np
@@ -18,10 +19,10 @@ from cryptography.hazmat.primitives.ciphers.modes import CTR
 
 Elements = npt.NDArray[np.uint64]
 """Numbers from 0 to `PRIME` - 1."""
+Limbs = npt.NDArray[np.float64]
 
 _BITS = 61
 PRIME = (1 << _BITS) - 1
-_LIMB = 21
 _PRIME = np.uint64(PRIME)
 
 
@@ -43,19 +44,27 @@ def reduced(words: Elements) -> Elements:
     return smallest
 
 
-def matmul(left: Elements, right: Elements) -> Elements:
-    """Return the matrix product. With limbs of 21 bits, it is exact for inner dimensions up to 2^17."""
-    lefts, rights = _limbs(left), _limbs(right)
-    total = np.zeros((left.shape[0], right.shape[1]), np.uint64)
-    for place in range(5):
-        part = sum(np.einsum("ik,kj", lefts[n], rights[place - n]) for n in range(3) if 0 <= place - n < 3)
-        turn = _LIMB * place % _BITS  # Modulo this prime, multiplying by a power of two rotates the bits.
+def limbs(rows: Elements) -> Limbs:
+    """Return each element's four pieces of 16 bits, `[4, rows, columns]`, which floats multiply and add exactly."""
+    pieces = np.ascontiguousarray(rows, "<u8").view("<u2").reshape(*rows.shape, 4)
+    return np.ascontiguousarray(pieces.transpose(2, 0, 1), np.float64)
+
+
+def inner_products(left: Limbs, right: Limbs) -> Elements:
+    """Return the inner product of each left row with each right row. It is exact for up to 2^19 columns."""
+    flat = left.reshape(-1, left.shape[2]) @ right.reshape(-1, right.shape[2]).T
+    parts = flat.reshape(4, left.shape[1], 4, right.shape[1])
+    total = np.zeros((left.shape[1], right.shape[1]), np.uint64)
+    for place in range(7):
+        part = np.add.reduce([parts[n, :, place - n] for n in range(4) if 0 <= place - n < 4]).astype(np.uint64)
+        turn = 16 * place % _BITS  # Modulo this prime, multiplying by a power of two rotates the bits.
         total += ((part << np.uint64(turn)) & _PRIME) | (part >> np.uint64(_BITS - turn))
     return reduced(total)
 
 
-def _limbs(elements: Elements) -> list[Elements]:
-    return [(elements >> np.uint64(_LIMB * n)) & np.uint64(2**_LIMB - 1) for n in range(3)]
+def matmul(left: Elements, right: Elements) -> Elements:
+    """Return the matrix product."""
+    return inner_products(limbs(left), limbs(right.T))
 
 
 def times(factors: Sequence[int], rows: Elements) -> Elements:
@@ -77,11 +86,17 @@ def pseudorandom(key: bytes, *shape: int) -> Elements:
 def share(secret: Elements, degree: int, count: int) -> Elements:
     """Return shares for the points 1 to `count`, `[count, *secret.shape]`, of which any `degree` reveal nothing.
 
-    The coefficients are new in each call. Two sharings with the same ones would show their difference to any holder.
+    The polynomial is new in each call. Two sharings with the same one would show their difference to any holder. It is
+    drawn by its forward differences at 0, so that each further value takes only additions.
     """
-    coefficients = np.vstack([secret.reshape(1, -1), pseudorandom(os.urandom(32), degree, secret.size)])
-    powers = np.array([[pow(x, n, PRIME) for n in range(degree + 1)] for x in range(1, count + 1)], np.uint64)
-    return matmul(powers, coefficients).reshape(count, *secret.shape)
+    differences = np.concatenate([secret[None], pseudorandom(os.urandom(32), degree, *secret.shape)])
+    shares = np.empty((count, *secret.shape), np.uint64)
+    for each in shares:
+        for lower, higher in pairwise(differences):
+            lower += higher  # noqa: PLW2901 -- It changes the row in place.
+            np.minimum(lower, lower - _PRIME, out=lower)
+        each[...] = differences[0]
+    return shares
 
 
 def lagrange(point: int, count: int) -> int:

@@ -23,7 +23,18 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.aggregation.unscored import MISSING, REPEATED, UNREADABLE, UnscoredError
-from fabric_fl.scoring.exchange.field import PRIME, Elements, lagrange, matmul, pseudorandom, reduced, share, times
+from fabric_fl.scoring.exchange.field import (
+    PRIME,
+    Elements,
+    Limbs,
+    inner_products,
+    lagrange,
+    limbs,
+    pseudorandom,
+    reduced,
+    share,
+    times,
+)
 from fl_chaincode import canonical
 
 SKETCH, PROBE, _ANSWER = "sketch", "probe", "answer"
@@ -113,7 +124,8 @@ class Holder:
         self.name, self.round = name, round_
         self._key, self._publics, self._stores, self._may_answer = key, publics, stores, may_answer
         self._place = round_.holders.index(name)
-        self._sketches: dict[str, tuple[str, Elements]] = {}
+        self._indices: list[str] = []  # of the sketches that it has received, in the holders' order
+        self._sketches: Limbs = np.empty((4, len(round_.holders), round_.width))
 
     def has_shared(self, kind: str) -> bool:
         """Return whether this holder's store announces its sketch, or its probes."""
@@ -134,9 +146,10 @@ class Holder:
         Raises:
             UnscoredError: One is missing or unreadable. Those before it are kept.
         """
-        for holder in self.round.holders:
-            if holder not in self._sketches:
-                self._sketches[holder] = self.receive(SKETCH, holder)
+        for place in range(len(self._indices), len(self.round.holders)):
+            index, sketch = self.receive(SKETCH, self.round.holders[place])
+            self._sketches[:, place] = limbs(sketch)[:, 0]
+            self._indices.append(index)
 
     def receive(self, kind: str, sender: str) -> tuple[str, Elements]:
         """Return the digest of a sender's index, and this holder's share.
@@ -159,12 +172,11 @@ class Holder:
             raise UnscoredError(MISSING, prober)
         self.receive_sketches()
         index, probes = self.receive(PROBE, prober)
-        indices, sketches = zip(*map(self._sketches.__getitem__, self.round.holders), strict=True)
-        transcript = _hash(self.round.seed.hex(), prober, index, *indices).hex()
+        transcript = _hash(self.round.seed.hex(), prober, index, *self._indices).hex()
         if not self._may_answer(self.round.j, prober, transcript):
             raise UnscoredError(REPEATED)
         factor = lagrange(self._place + 1, len(self.round.holders))
-        terms = times([factor] * PROBES, matmul(probes, np.vstack(sketches).T))
+        terms = times([factor] * PROBES, inner_products(limbs(probes), self._sketches))
         self.send_answer(prober, reduced(terms + self._mask(transcript)))
 
     def send_answer(self, prober: str, values: Elements) -> None:

@@ -38,7 +38,7 @@ def raised(call, *arguments, **options):
 
 
 def trained(me, task, data=DATA, **options):
-    me.create_task(task, fl.weights_of(build), rounds=1)
+    me.create_task(task, fl.weights_of(build), rounds=1, masking=False)
     return raised(me.train, task, data, **{"model": build, "fit": fit} | options)
 
 
@@ -51,12 +51,12 @@ def typed(me, command, **files):
 
 
 def changed_task(me):
-    me.create_task("digits", fl.weights_of(build), rounds=3)
-    return raised(me.create_task, "digits", fl.weights_of(build), rounds=5)
+    me.create_task("digits", fl.weights_of(build), rounds=3, masking=False)
+    return raised(me.create_task, "digits", fl.weights_of(build), rounds=5, masking=False)
 
 
 def own_code_by_command(me):
-    me.create_task("scans", fl.weights_of(build))
+    me.create_task("scans", fl.weights_of(build), masking=False)
     return typed(me, "participant run scans")
 
 

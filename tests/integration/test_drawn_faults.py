@@ -104,8 +104,8 @@ class Trial:
             creator = self.network["North"]
             if self.task == "noisy":
                 self.network.declare("trial", DATA, epsilon=100)
-            fields = {"rounds": ROUNDS, "budget": 120, "seed": 1, "min_updates": 3, "patience_s": 3, **TASKS[self.task]}
-            creator.create_task("t", describe_mlp([4, 3, 1]), accept=True, **fields)
+            fields = {"rounds": ROUNDS, "budget": 120, "seed": 1, "min_updates": 3, "patience_s": 3, "masking": False}
+            creator.create_task("t", describe_mlp([4, 3, 1]), accept=True, **fields | TASKS[self.task])
             jobs = [self.pool.submit(self.train, self.network[name], name) for name in ("North", "East")]
             jobs.append(self.pool.submit(self.suffer))
             try:

@@ -60,7 +60,7 @@ def network():
 
 
 def create(network, name, training=(), model=LINE, **fields):
-    usual = {"rounds": ROUNDS, "aggregation": {"rule": "none"}, "training": TRAINING | dict(training)}
+    usual = {"masking": False, "rounds": ROUNDS, "aggregation": {"rule": "none"}, "training": TRAINING | dict(training)}
     return network["North"].create_task(name, model, **usual | fields)
 
 
@@ -138,7 +138,9 @@ def test_a_task_starts_from_an_earlier_model(network, tmp_path):
     with pytest.raises(TaskFileError, match="model"):
         create(network, "never", model={"from": "before", "number": 3})
 
-    (file := tmp_path / "task.yaml").write_text("id: filed\ntrainers: [North]\nmodel: {from: before, number: 1}\n")
+    (file := tmp_path / "task.yaml").write_text(
+        "id: filed\ntrainers: [North]\nmasking: no\nmodel: {from: before, number: 1}\n"
+    )
     done = CliRunner().invoke(main, ["task", "create", str(file), "--profile", str(network["North"].profile)])
     assert done.exit_code == 0, done.output
     assert network["North"].ledger.task("filed").model.initial == history[0]["digest"]

@@ -30,7 +30,7 @@ def test_a_member_is_reported_once_its_job_is_no_longer_at_work(monkeypatch):
 
     def job(profile):
         with suppress(KeyboardInterrupt), fl.connect(profile, on_step=train_until_stopped) as me:
-            me.train("t", DATA, holdout=0.3)
+            me.train("t", DATA, holdout=0.3, accept="plain-updates")
 
     with fl.local_network(["North", "South", "East"]) as network:
         north, east = network["North"], network["East"]

@@ -122,8 +122,18 @@ def train(served, task, south, **fields):
     def job(folder):
         with fl.connect(folder, on_wait=said.append) as me:
             if folder == folders[0]:
-                me.create_task(task, fl.weights_of(MODEL), validators=["North"], scoring={"rule": "none"}, **fields)
-            return me.train(task, [0], examples=20, model=MODEL, fit=lambda old, _: {"w": old["w"] + 1}, wait=True)
+                me.create_task(
+                    task, fl.weights_of(MODEL), masking=False, validators=["North"], scoring={"rule": "none"}, **fields
+                )
+            return me.train(
+                task,
+                [0],
+                examples=20,
+                model=MODEL,
+                fit=lambda old, _: {"w": old["w"] + 1},
+                wait=True,
+                accept="plain-updates",
+            )
 
     with ThreadPoolExecutor(3) as pool:
         result = list(pool.map(job, folders))[1]

@@ -43,7 +43,8 @@ def evaluate(weights, data):
 
 with fl.connect(profile) as me:
     for task in tasks:
-        me.train(task, list(range(100)), holdout=list(range(50)), model=np.zeros(3), fit=fit, evaluate=evaluate)
+        code = dict(model=np.zeros(3), fit=fit, evaluate=evaluate)
+        me.train(task, list(range(100)), holdout=list(range(50)), accept="plain-updates", **code)
 """
 
 
@@ -59,7 +60,7 @@ def network():
     }
     with fl.local_network(NAMES, tokens=900) as started:
         for task, fields in tasks.items():
-            started["North"].create_task(task, fl.weights_of(np.zeros(3)), **fields)
+            started["North"].create_task(task, fl.weights_of(np.zeros(3)), **{"masking": False} | fields)
         jobs = [
             subprocess.Popen([sys.executable, "-c", JOB, str(started[name].profile), str(place), str(seconds), *tasks])
             for place, name in enumerate(NAMES)

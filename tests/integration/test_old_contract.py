@@ -63,7 +63,7 @@ def test_only_jobs_and_new_tasks_wait_for_the_upgrade_and_a_service_then_continu
         with pytest.raises(ContractTooOldError):
             me.train("open", tmp_path / "data.npz")
         with pytest.raises(ContractTooOldError) as refusal:
-            me.create_task("new", describe_mlp([2, 1]), guard=True)
+            me.create_task("new", describe_mlp([2, 1]), guard=True, masking=False)
         assert "fabric-fl network upgrade" in refusal.value.remedy
         assert [task.id for task in me.ledger.tasks()] == ["done", "open"]
         assert not [*me.ledger.records(Update, {"task": "open"}), *me.ledger.records(Join, {"task": "open"})]
@@ -78,6 +78,6 @@ def test_only_jobs_and_new_tasks_wait_for_the_upgrade_and_a_service_then_continu
 
     with fl.connect(folder) as me:
         wait_for(lambda: me.ledger.head("open").j == 2, 120)
-        assert me.create_task("new", describe_mlp([2, 1]), guard=True).guard.v == 3
+        assert me.create_task("new", describe_mlp([2, 1]), guard=True, masking=False).guard.v == 3
     service.send_signal(signal.SIGTERM)
     service.communicate(timeout=60)

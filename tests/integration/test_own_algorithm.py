@@ -25,7 +25,8 @@ import fabric_fl as fl
 profile, name = sys.argv[1:]
 with fl.connect(profile) as me:
     model = build()
-    for job in me.rounds("t", model, DATA[name], holdout=DATA[name], evaluate=evaluate, rule=agreement):
+    options = {"holdout": DATA[name], "evaluate": evaluate, "rule": agreement, "accept": "plain-updates"}
+    for job in me.rounds("t", model, DATA[name], **options):
         model["w"][:] = fit(model, job)["w"]
         time.sleep(0.2)
 """

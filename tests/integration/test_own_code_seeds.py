@@ -154,7 +154,9 @@ class Custom(NumpyTrainer):
 def test_a_custom_trainer_gets_a_secret_seed_and_built_in_training_the_public_one(networks, caplog):
     def outcome(network, task, trainer, **options):
         with fl.connect(network["North"].profile, trainer=trainer) as me:
-            me.create_task(task, describe_mlp([2, 3, 1]), trainers=["North"], rounds=1, seed=7, own=["*1*"])
+            me.create_task(
+                task, describe_mlp([2, 3, 1]), trainers=["North"], rounds=1, masking=False, seed=7, own=["*1*"]
+            )
             return me.run(task, **options).digest
 
     assert outcome(networks[0], "custom", Custom(DATA)) != outcome(networks[1], "custom", Custom(DATA))

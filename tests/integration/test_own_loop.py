@@ -240,7 +240,9 @@ def test_a_fit_without_examples_counts_as_one_example_that_changes_nothing(netwo
         if (job.organisation, job.round) == ("North", 1):
             job.skip()
 
-    network["North"].create_task("skipped", fl.weights_of([np.zeros(2)]), rounds=2, min_updates=3, **UNSCORED)
+    network["North"].create_task(
+        "skipped", fl.weights_of([np.zeros(2)]), rounds=2, masking=False, min_updates=3, **UNSCORED
+    )
     result = network.train("skipped", DATA, model=[np.zeros(2)], fit=fit)
 
     assert result.model[0] == pytest.approx((60 * 2 + 100 * 4) / 161 + MEAN, abs=1e-5)
@@ -249,7 +251,9 @@ def test_a_fit_without_examples_counts_as_one_example_that_changes_nothing(netwo
 
 def test_a_client_without_examples_counts_as_one_example_that_changes_nothing(network):
     clients = {name: client_of(data, 1 if name == "North" else None) for name, data in DATA.items()}
-    network["North"].create_task("empty", fl.weights_of([np.zeros(2)]), rounds=1, min_updates=3, **UNSCORED)
+    network["North"].create_task(
+        "empty", fl.weights_of([np.zeros(2)]), rounds=1, masking=False, min_updates=3, **UNSCORED
+    )
 
     assert network.train("empty", client=clients).model[0] == pytest.approx((60 * 2 + 100 * 4) / 161, abs=1e-5)
 

@@ -91,7 +91,9 @@ def test_evaluate_uses_the_holdout_of_the_task_that_it_names_or_else_of_the_late
     with fl.connect(network["North"].profile) as me:
 
         def train(task, labels, **options):
-            me.create_task(task, MODEL, rounds=1, trainers=["North"], validators=["North"], training={"epochs": 5})
+            me.create_task(
+                task, MODEL, rounds=1, masking=False, trainers=["North"], validators=["North"], training={"epochs": 5}
+            )
             return me.train(task, (x, y), holdout=(x, labels), **options).committed
 
         model = train("straight", y, remember=True)
@@ -120,7 +122,14 @@ def test_tasks_that_share_a_model_object_evaluate_with_their_own_local_arrays(ne
                 model["slope"] += 0.5
                 model["bias"][:] = bias
 
-            me.create_task(task, fl.weights_of(own, local=["bias"]), rounds=1, trainers=["North"], validators=["North"])
+            me.create_task(
+                task,
+                fl.weights_of(own, local=["bias"]),
+                rounds=1,
+                masking=False,
+                trainers=["North"],
+                validators=["North"],
+            )
             options = {"model": own, "fit": fit, "evaluate": lambda model, _: float(model["bias"][0])}
             return me.train(task, [0] * 20, holdout=[0] * 20, remember=True, **options).committed
 
@@ -133,7 +142,7 @@ def test_tasks_that_share_a_model_object_evaluate_with_their_own_local_arrays(ne
 def test_predict_reads_records_as_in_the_task_that_it_names(network, tmp_path):
     (tmp_path / "schema.yaml").write_text(SCHEMA)
     (tmp_path / "own.csv").write_text("years,sick\n" + "".join(f"{age},{age > 50}\n" for age in range(10, 90)))
-    only = {"rounds": 1, "trainers": ["North"], "validators": ["North"]}
+    only = {"rounds": 1, "trainers": ["North"], "validators": ["North"], "masking": False}
     with fl.connect(network["North"].profile) as me:
         me.create_task("mapped", {"kind": "numpy-mlp"}, data=tmp_path / "schema.yaml", **only)
         reading = ReadingOptions(columns={"years": "age"})
@@ -252,7 +261,7 @@ def test_a_failing_organisation_stops_all_and_the_same_call_continues_the_task(n
 def test_one_organisation_trains_with_the_trainer_that_it_was_given(network, monkeypatch):
     monkeypatch.setenv("FABRIC_FL_PROFILE", str(network["East"].profile))
     with fl.connect(trainer=NumpyTrainer(DATA["East"])) as me:
-        me.create_task("single", MODEL, rounds=1, trainers=["East"])
+        me.create_task("single", MODEL, rounds=1, trainers=["East"], masking=False)
         assert me.train("single").number == 1
     monkeypatch.delenv("FABRIC_FL_PROFILE")
     with pytest.raises(ProfileError, match="no organisation's folder"):
@@ -278,7 +287,7 @@ def test_train_rejects_invalid_data_and_options(network, data, options, kind, sa
 
 def test_a_task_file_may_call_its_trainers_by_name(network, tmp_path):
     (tmp_path / "schema.yaml").write_text(SCHEMA.replace("high: 100", "high: 100, usual: [20, 70]"))
-    (tmp_path / "task.yaml").write_text("id: named\ntrainers: [South, Org3MSP]\ndata: schema.yaml\n")
+    (tmp_path / "task.yaml").write_text("id: named\ntrainers: [South, Org3MSP]\nmasking: false\ndata: schema.yaml\n")
     with open_session(network["North"].profile) as session:
         task = create_task(session.ledger, session.store, session.msp_id, read_task_file(tmp_path / "task.yaml"))
 

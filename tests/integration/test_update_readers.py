@@ -36,7 +36,7 @@ def trained(tmp_path_factory):
         members[OTHER].create_task("plain", describe_mlp([2, 1]), min_updates=2, **fields)
         data = {TRAINER: (features, features[:, 0] > 0), OWNER: (-features, features[:, 1] > 0), VALIDATOR: None}
         with ThreadPoolExecutor(len(data)) as pool:
-            list(pool.map(lambda name: members[name].train("plain", data[name]), data))
+            list(pool.map(lambda name: members[name].train("plain", data[name], accept="plain-updates"), data))
         change_settings(network, OWNER, readers=["Org4MSP"])
         yield members, stack.enter_context(serving(network, tmp_path_factory.mktemp("store")))
 

@@ -47,6 +47,8 @@ def test_a_flower_app_opens_no_socket_as_a_simulation_or_as_a_job(machine):
 
     machine.run(*run, "--nodes", 2, "--processes", 2)
     machine.network_up(1)
-    machine.run(*run, "--task", "lines", "--create", "--profile", machine.profile(1), "--node-config=partition-id=0")
+    machine.run(
+        *run, "--task", "lines", "--create", "--plain", "--profile", machine.profile(1), "--node-config=partition-id=0"
+    )
 
     machine.assert_as_documented(NETWORK)

@@ -13,9 +13,10 @@ import subprocess
 import time
 from contextlib import closing, contextmanager
 from pathlib import Path
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlencode
 
 import pytest
+from authenticator import SoftPasskey
 from committedstudy import commit, study
 from scenes import RecordedScenario
 from served_pages import ATTRIBUTES, ServedPages
@@ -113,6 +114,32 @@ def test_people_log_in_through_a_proxy_and_events_come_at_once(tmp_path):
         assert proxy.ask("/tasks", Cookie=cookie)[0] == 200
         assert proxy.ask("/changes", Cookie=cookie) == (200, b"event: changed\n")
         assert proxy.ask("/api/v1/events", Cookie=cookie) == (200, b"id: 0-999999999\n")
+
+
+def test_a_colleague_makes_a_passkey_and_logs_in_with_it_through_the_proxy(tmp_path):
+    (port,) = free_ports(1)
+    origin = f"https://localhost:{port}"
+    device, form = SoftPasskey(origin), {"Content-Type": "application/x-www-form-urlencoded", "Origin": origin}
+
+    def challenge():
+        with proxy.answer("POST", "/login/challenge", "", form) as answer:
+            return json.load(answer)["challenge"].encode()
+
+    def enter(path, **fields):
+        with proxy.answer("POST", path, urlencode(fields), form) as answer:
+            return answer.status, answer.headers.get("Set-Cookie", "")
+
+    with (
+        ServedPages(None, tmp_path, ORG1, public_host=f"localhost:{port}", desk=Workspace(tmp_path)) as pages,
+        Proxy(tmp_path, port, pages.url) as proxy,
+    ):
+        _, word = pages.people.users.invite("Anna", ["reader"], "Eve")
+        assert enter("/login/invited", passkey=device.make(challenge()), word=word)[0] == 303
+        assert enter("/login/passkey", passkey=device.sign(challenge(), origin=f"http://localhost:{port}"))[1] == ""
+        status, cookie = enter("/login/passkey", passkey=device.sign(challenge()))
+
+        assert (status, cookie[:7]) == (303, "__Host-")
+        assert proxy.ask("/tasks", Cookie=cookie.partition(";")[0])[0] == 200
 
 
 def test_a_large_table_arrives_through_the_documented_proxy(tmp_path):

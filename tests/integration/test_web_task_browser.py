@@ -77,8 +77,8 @@ def test_a_task_is_created_in_the_browser_and_its_downloaded_audit_file_verifies
 
         page.goto(f"{served}/tasks/new?template={first_task}")
         page.get_by_label("Name").fill("Second")
-        page.get_by_text("FL-ARGUMENT-INVALID").wait_for()  # while one types
-        page.get_by_label("Name").fill("second")
+        page.get_by_text("It would create this task, as second.").wait_for()  # while one types
+        page.get_by_label("Name").press("Enter")  # Only the button creates it.
         page.get_by_role("button", name="Create it as Hospital 1").click()
         page.wait_for_url(f"{served}/tasks/second")
         page.evaluate("window.opened = true")

@@ -127,7 +127,8 @@ def data_routes(
         *of_tasks, of_itself = disclosures(ledger, me, when)
         of_tasks.sort(key=lambda each: -first.get(each.task, 0))
         listed, kept = tables(person(request)), copies()
-        tasks = {*(each.task for each in (*of_tasks, *kept)), *(each.use.task for each in listed if each.use)}
+        tasks = {each.task for each in of_tasks} | {each.task for each in kept}
+        tasks |= {each.use.task for each in listed if each.use}
         return OurDataPage(
             tables=listed,
             copies=kept,

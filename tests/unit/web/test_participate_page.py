@@ -410,3 +410,16 @@ def test_a_pause_ends_with_its_task_or_with_a_job_from_the_command_line(pages):
 
     pages.taking.forget_ended(pages.service.has_ended)
     assert "heart" not in jobs.paused_jobs()
+
+
+def test_a_joiner_of_a_plain_task_must_tick_that_others_may_read_its_updates(tmp_path):
+    organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
+    with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
+        visitor, page, jobs = Visitor(pages), f"/tasks/{RUNNING}/part", pages.taking.jobs
+        assert "may read our updates" in visitor.drop(b"arrays", "data.npz", RUNNING)
+        assert 'name="plain-updates" value="yes" required>' in visitor.page
+
+        visitor.post(page, begin="yes")
+        assert jobs.desired_job(RUNNING) is None
+        visitor.post(page, begin="yes", **{"plain-updates": "yes"})
+        assert "--accept-only plain-updates" in " ".join(jobs.desired_job(RUNNING).words)

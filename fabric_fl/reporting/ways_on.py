@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property, partial
+from urllib.parse import urlencode
 
 from fabric_fl._util.command_text import command_line
 from fabric_fl.learning.registry import kind_of
@@ -31,7 +32,7 @@ from fabric_fl.ledger.waiting import (
     who_left,
 )
 from fabric_fl.notices.plain_updates import WHO_READS_PLAIN
-from fabric_fl.reporting.actions import Button, cancel_button, start_button
+from fabric_fl.reporting.actions import Button, cancel_button, holds_out, start_button
 from fabric_fl.reporting.masking_notice import RESTART_LIMITS, sitting_out_notice
 from fabric_fl.reporting.series_names import next_name
 from fl_chaincode.records import OPEN, WAITING, Task
@@ -274,11 +275,15 @@ def _ask_again(ledger: FLLedger, task: Task, name: str, absent: tuple[str, ...],
         return _end(task, f"{end}, and create it again", hint)
     newcomers = {f"newcomer-{number}" for number in range(MIN_GROUP_SIZE - len(remaining))} if task.masking else set()
     instead = ("with another organisation in place of " if newcomers else "without ") + all_of(absent)
+    few = "A masked task needs at least three organisations." if newcomers else ""
+    if kind_of(task.model.kind).is_counting and holds_out(task.to_json()):  # New training needs nobody's consent.
+        page = "/tasks/new?" + urlencode({"again": name_of(task), "without": absent}, doseq=True)
+        button = replace(cancel_button(task.id, "Start again without them"), page=page)
+        return replace(_end(task, f"{end}, and create it again " + instead, hint, few), button=button)
     with suppress(LedgerFormatError):  # Creating the new task will then fail, and explain why.
         if MaskedTasks.begun(ledger, ending=task.id).exposed_by_next(task, name, remaining | newcomers):
             obstacle = "Together with earlier sums, the same question " + instead + " would reveal single updates."
             return _end(task, end, hint, obstacle, "It needs three new members, or the consent of those concerned.")
-    few = "A masked task needs at least three organisations." if newcomers else ""
     return _end(task, f"{end}, and ask again " + instead, hint, few)
 
 

@@ -63,7 +63,7 @@ def fill_in(page, file):
     page.get_by_label("Name").fill("visits")
     page.get_by_label("A table as you have it").set_input_files(file)
     page.get_by_label("Column to predict").select_option("referred")
-    page.get_by_role("heading", name="Plausible ranges").wait_for()
+    page.wait_for_function("() => document.querySelector('[name=columns]').value.includes('target: referred')")
     page.get_by_label("Largest number of rounds").fill("3")
 
 
@@ -118,11 +118,12 @@ def test_members_issue_tokens_and_are_paid_for_a_task(tmp_path, engine):
         press(north, "Review")
         press(north, "Ask the members")
         press(south, "Tokens", "link")
-        press(south, "Agree")
+        south.get_by_text("Agree …").click()
+        press(south, "Yes, agree")
 
         fill_in(north, table(tmp_path, 0))
         north.get_by_label("Tokens to pay in all").fill("900")
-        north.get_by_text("It locks 900 of your organisation's 1,000 tokens").wait_for()
+        north.get_by_text("It locks 900 of your organisation's").wait_for()
         train(pages, tmp_path)
         north.get_by_text("900 of 900 tokens were paid").first.wait_for()
         assert [members[0].ledger.balance(member.msp_id) for member in members] == [400, 300, 300]

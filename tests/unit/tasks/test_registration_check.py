@@ -24,7 +24,9 @@ def north(chain, notices, tmp_path):
 
 
 @pytest.mark.parametrize("masking", [None, True])
-def test_a_masked_task_names_who_is_missing_and_never_advises_to_drop_masks_that_were_asked_for(north, chain, notices, masking):
+def test_a_masked_task_names_who_is_missing_and_never_advises_to_drop_masks_that_were_asked_for(
+    north, chain, notices, masking
+):
     for msp_id, missing in ("Org2MSP", "Org2MSP and Org3MSP have"), ("Org3MSP", "Org3MSP has"):
         with pytest.raises(fl.FabricFLError, match=f"need three trainers, but {missing} not registered") as caught:
             north.create_task("t", MODEL, masking=masking)

@@ -133,13 +133,13 @@ def test_decline_pause_and_withdraw_state_their_consequences(tmp_path):
     organisation = Organization.create("org2", ORG2, client_attributes=ATTRIBUTES)
     with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
         visitor, taking = Visitor(pages), pages.taking
-        assert f"Decline this question {REFUSED} Decline" in visitor.read()
+        assert f"Decline this task {REFUSED} Decline" in visitor.read()
         taking.jobs.begin("stroke", [])
         taking.jobs.pause("stroke")
         text = visitor.post(f"{PAGE}/refuse")
         assert "paused" not in text
         assert REFUSED in text
-        assert "Decline this question" not in text
+        assert "Decline this task" not in text
         assert [decline.participant for decline in records(pages, Decline)] == [ORG2]
 
         visitor.drop(patients())  # and still it can
@@ -147,7 +147,7 @@ def test_decline_pause_and_withdraw_state_their_consequences(tmp_path):
         taking.jobs.begin("stroke", ["--data", "x"], file=file)
         text = visitor.read()
         assert "Pause You can resume later." in text
-        assert f"Withdraw from this question {TAKEN_BACK} This copy of your table is deleted." in text
+        assert f"Withdraw from this task {TAKEN_BACK} This copy of your table is deleted." in text
         visitor.post(f"{PAGE}/end")
         assert [kept.id for kept in taking.tables.all()] == [file]
         taking.jobs.begin("stroke", ["--data", "x"], file=file)
@@ -372,12 +372,12 @@ def test_a_second_table_is_checked_approved_held_out_and_deleted(tmp_path):
         assert taking.tables.all() == []
 
 
-@pytest.mark.parametrize("task", ["stroke", RUNNING], ids=["question", "training"])
+@pytest.mark.parametrize("task", ["stroke", RUNNING], ids=["counting", "training"])
 def test_a_paused_task_is_listed_with_its_way_back(tmp_path, task):
     organisation = Organization.create("org1", ORG1, client_attributes=ATTRIBUTES)
     with ServedPages(consortium().ledger, tmp_path, organisation, desk=Workspace(tmp_path), signs=True) as pages:
         visitor, jobs, part = Visitor(pages), pages.taking.jobs, f"/tasks/{task}/part"
-        paths = ("/", "/training" if task == RUNNING else "/tasks", "/todo", f"/tasks/{task}")
+        paths = ("/", "/training", "/todo", f"/tasks/{task}")
         visitor.drop(patients(), task=task)
         file = pages.taking.choices.of(task).file
         jobs.begin(task, ["--data", "x"], file=file)

@@ -338,12 +338,12 @@ def test_data_page_describes_each_column_with_its_counts(hospitals):
 
 
 def test_counting_and_training_are_one_task(hospitals):
-    listed = read(hospitals, "/tasks")
-    assert "stroke Waiting for two organisations" in listed
+    listed = read(hospitals, "/training")
+    assert "stroke counting" in listed
     assert "stroke-data" not in listed + read(hospitals, "/")
 
     text = read(hospitals, "/tasks/stroke")
-    assert "Your question has been sent to two organisations." in text
+    assert "Your task has been sent to two organisations." in text
     assert "fabric-fl participant run stroke --data FILE.csv --holdout 0.2 --profile FOLDER" in text
     assert "This task is one step of stroke" in read(hospitals, "/tasks/stroke-data")
     assert hospitals.get("/api/v1/tasks").json["tasks"][0]["id"] == "stroke-data"

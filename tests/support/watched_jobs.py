@@ -9,6 +9,7 @@ from functools import cache
 from pathlib import Path
 
 import numpy as np
+from agreeing import Agreeing
 from waiting import wait_for
 
 import fabric_fl as fl
@@ -53,11 +54,12 @@ def be_seen(*_):
 
 @cache
 def members():
-    return [CONNECTIONS.enter_context(fl.connect(path)) for path in sorted(Path(".network").glob("org[0-9]"))]
+    return [CONNECTIONS.enter_context(Agreeing.connect(path)) for path in sorted(Path(".network").glob("org[0-9]"))]
 
 
 def create(task, model, **fields):
-    members()[0].create_task(task, model, patience_s=600, **fields)
+    plain = {} if len(members()) >= 3 else {"masking": False}
+    members()[0].create_task(task, model, patience_s=600, **plain | fields)
 
 
 def train(task, data=records, **options):

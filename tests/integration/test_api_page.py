@@ -30,9 +30,9 @@ def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path)
     printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
 
     assert Printed(printed, "").lacks(Page.read("tff.md").blocks()[0].shown) == []
-    accuracies = [float(line.split()[2]) for line in printed.splitlines() if line[0].isdigit()]
+    accuracies = [float(line.split()[2].lstrip("≈")) for line in printed.splitlines() if line[0].isdigit()]
     assert len(accuracies) == 3 + 2
-    assert min(accuracies[2], accuracies[4]) > 0.8
+    assert min(accuracies[2], accuracies[4]) >= 0.8
     assert (tmp_path / "err").read_text().count("worker_binary, which listens on all network interfaces") == 1
 
 

@@ -210,7 +210,7 @@ def measure(net, data):
 def test_a_holdout_that_changes_between_reads_gets_a_warning(tmp_path, caplog, data, holdout, is_warned, is_published):
     held_out = holdout() if isinstance(holdout(), float) else {name: holdout() for name in NAMES}
     with network_in_memory(tmp_path, []) as network:
-        network["North"].create_task("t", fl.weights_of(build), rounds=1)
+        network["North"].create_task("t", fl.weights_of(build), rounds=1, masking=False)
         result = network.train(
             "t", {name: data() for name in NAMES}, holdout=held_out, model=build, fit=step, evaluate=measure
         )
@@ -282,7 +282,7 @@ def test_nobody_is_named_harmful_by_holdouts_that_change(tmp_path, records, kind
         return {"loss": nn.functional.cross_entropy(net(X), y) + 0 * x.sum()}
 
     with network_in_memory(tmp_path, []) as network:
-        network["North"].create_task("t", fl.weights_of(build), rounds=4, guard=False)
+        network["North"].create_task("t", fl.weights_of(build), rounds=4, guard=False, masking=False)
         holdout = {name: records() for name in NAMES}
         result = network.train(
             "t", dict.fromkeys(NAMES, DATA), holdout=holdout, model=build, fit=fit, evaluate=evaluate

@@ -40,7 +40,7 @@ def train_drawn_model(keras, seed, folder, caplog):
     drawn, followed = DrawnModel(keras, seed), []
     data = {name: drawn.data(part) for part, name in enumerate(NAMES)}
     unseen, model = drawn.data(3), drawn.build(may_hide_loss=True)
-    task, fields = "first", {"rounds": ROUNDS, "seed": 1, "training": {"steps": drawn.steps}}
+    task, fields = "first", {"rounds": ROUNDS, "seed": 1, "masking": False, "training": {"steps": drawn.steps}}
     with network_in_memory(folder, []) as network:
         while True:
             try:

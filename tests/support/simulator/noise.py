@@ -28,8 +28,10 @@ class SentNoise:
         if not self._history.scenario.epsilon:
             return
         if step == "journaled":
-            digest = json.loads((member.private / TASK / f"{number:08d}" / "update.json").read_text())["digest"]
-            self._first[digest] = (member.id, self._first[member.resent][1] if member.resent else digest)
+            entry = json.loads((member.private / TASK / f"{number:08d}" / "update.json").read_text())
+            first = self._first[member.resent][1] if member.resent else entry["digest"]
+            for file in entry, entry.get("fallback", entry):
+                self._first[file["digest"]] = member.id, first
         for digest, (owner, first) in self._first.items() if step == "published" else ():
             if owner == member.id and (member.store / digest).exists():
                 self._sent.setdefault(owner, set()).add(first)

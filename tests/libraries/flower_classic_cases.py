@@ -54,7 +54,7 @@ def classic(folder, base="FedAvg", options=INITIAL, changes=()):
 def alone(me, task):
     """Return the arguments with which North creates a task for itself."""
     where = {"task": task, "profile": me.profile, "node_config": {"partition-id": 0}}
-    return where | {"create": True, "trainers": ["North"], "validators": ["North"]}
+    return where | {"create": True, "masking": False, "trainers": ["North"], "validators": ["North"]}
 
 
 def objects(app):
@@ -137,7 +137,7 @@ def test_without_scores_evaluate_gets_only_the_global_models(tmp_path):
         assert models < seen
         return seen - models - {(0, 0, 0, 0)}
 
-    assert trial_models()
+    assert trial_models(masking=False)
     assert not trial_models(**parse_settings("scoring.rule='none'"))
 
 

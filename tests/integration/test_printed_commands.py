@@ -146,7 +146,9 @@ def hospitals(tmp_path, monkeypatch):
             assert process.wait(120) == 0, process.stderr.read()
             process.stderr.close()
         for task in ("ends", "waits"):
-            others = TASK.replace("id: sick", f"id: {task}").replace("Org1MSP, ", "") + "min_updates: 1\n"
+            others = (
+                TASK.replace("id: sick", f"id: {task}").replace("Org1MSP, ", "") + "min_updates: 1\nmasking: false\n"
+            )
             Path("other.yaml").write_text(others)
             assert call("fabric-fl task create other.yaml").exit_code == 0
         with open_session(Path(".network/org2")) as session:

@@ -67,9 +67,11 @@ def test_models_checkpoints_and_metrics_are_flowers(tmp_path, base, options, nod
 
     assert_same(saved(Path.cwd()), expected := flowers(app, nodes, **{"data.noise": 0.3}))
     np.testing.assert_allclose(result.model[0], expected["w"], atol=1e-5)
-    assert sum(score.payment for score in result.scores.values()) > 9_000
+    is_plain = base == "FedTrimmedAvg"
+    assert (result.committed.task.masking is None) == is_plain
+    # So small a model gets no scores under masks, and therefore no reward budget.
+    assert (sum(score.payment for score in result.scores.values()) > 9_000) == is_plain
     assert {"loss", "accuracy"} <= result.history[-1].keys()
-    assert ("masked" in arguments) == (result.committed.task.masking is not None)
     assert result.differences == ()
     assert np.array_equal(np.load("checkpoint-4.npy"), result.model[0])
 
@@ -143,7 +145,7 @@ def test_a_server_app_that_ends_early_ends_the_task_and_each_committed_round_is_
     )
 
     result = fl.flower.run(
-        write_app(tmp_path / "app", changes=[leaving, ("@server.main()", f"@server.main()\n{outer}")])
+        write_app(tmp_path / "app", changes=[leaving, ("@server.main()", f"@server.main()\n{outer}")]), budget=10_000
     )
 
     assert result.number == 2

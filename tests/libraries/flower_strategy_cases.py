@@ -109,7 +109,9 @@ def test_flowers_strategies_have_their_rules(strategy, server, rule, rounds):
     [(flower.FedAvg(), 2), (flower.FedMedian(), None), (flower.FedMedian(min_train_nodes=5), 5)],
 )
 def test_flowers_two_nodes_do_not_replace_the_default_that_the_median_needs(strategy, expected):
-    assert task_fields(strategy, equivalent(strategy), {}).get("min_updates") == expected
+    assert (
+        task_fields(strategy, equivalent(strategy), {"masking": False}, range(7), None).get("min_updates") == expected
+    )
 
 
 def test_classic_momentum_has_its_step():

@@ -21,6 +21,7 @@ from fabric_fl.analyses.text.headline import prediction_headline
 from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.reporting.model_quality import outcome
+from fabric_fl.web.charts.analysis_charts import pictures
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -91,6 +92,29 @@ def test_an_earlier_cox_model_names_the_direction_and_calls_its_ratio_a_hazard_r
         "The result is adjusted only for age and organisation; other differences may "
         "explain it."
     )
+
+
+def test_the_chart_keeps_the_row_of_a_ratio_that_changes_over_time():
+    options = {"time": "days", "columns": ["therapy", "age"], "v": 3}
+    analysis, report = analysed("cox", "relapse", json.dumps({"about": "therapy"}), json.dumps(options))
+    said = analysis.answer(report, Context(None))
+
+    assert not said.shows_ratio
+    assert "therapy" in repr(pictures(analysis, report, said).forest).lower()
+
+
+def test_a_logistic_regression_uses_a_tenure_and_warns_that_it_may_be_the_follow_up_time():
+    people, sites = patients()
+    columns = "columns: [{name: relapse, kind: yes-no}, {name: tenure, kind: number, low: 0, high: 5000}]"
+    people = people.rename(columns={"days": "tenure"})[["relapse", "tenure"]]
+    tables = tables_of([people[sites == site] for site in range(3)], schema(f"{columns}\ntarget: relapse"))
+    terms = replace(told_in_threes(tables), plan=Plan("?"))
+    study = new_study("logistic", {"organisations": 3}, terms)
+    report = study.report(settled(study, tables)[0])
+
+    said = analysis_of("logistic", study.architecture, terms).answer(report, Context(None))
+
+    assert any("tenure" in caution.lower() and "time" in caution for caution in said.cautions)
 
 
 def test_no_difference_is_claimed_that_the_interval_does_not_show():

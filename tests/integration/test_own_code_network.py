@@ -71,7 +71,7 @@ def network():
 @pytest.fixture(scope="module")
 def trained(network):
     seen = []
-    network["North"].create_task("line", fl.weights_of(LINE), rounds=3, budget=900, metrics=["close"])
+    network["North"].create_task("line", fl.weights_of(LINE), rounds=3, budget=900, metrics=["close"], masking=False)
     watch = lambda round_: seen.append((round_, round_.model, threading.current_thread()))  # noqa: E731
     return network.train("line", DATA, on_round=watch, **OWN), seen
 

@@ -31,6 +31,7 @@ from hlf.profile import ProfileError
 
 NAMES = ["North", "South", "East"]
 MODEL = describe_mlp([4, 1])
+SCORED = describe_mlp([4, 16, 1])  # Scores under masks need 25 weights for each round.
 SCHEMA = "columns:\n- {name: age, kind: number, low: 0, high: 100}\n- {name: sick, kind: yes-no}\ntarget: sick\n"
 
 
@@ -51,11 +52,11 @@ def network():
 
 def test_a_task_is_trained_scored_and_paid(network, caplog):
     before = {name: network[name].balance() for name in NAMES}
-    task = network["North"].create_task("first", MODEL, rounds=3, budget=900)
+    task = network["North"].create_task("first", SCORED, rounds=3, budget=900)
     result = network.train("first", DATA, holdout=0.2)
 
     x, y = examples(9)
-    assert (task.trainers, task.masking, task.scoring.rule) == (("Org1MSP", "Org2MSP", "Org3MSP"), None, "merit")
+    assert (task.trainers, task.masking.groups, task.scoring.rule) == (("Org1MSP", "Org2MSP", "Org3MSP"), 1, "merit")
     assert isinstance(result.model, SavedModel)
     assert ((result.model.predict(x)[:, 0] > 0.5) == y).mean() > 0.8
     assert (result.number, result.digest) == (3, network["East"].ledger.latest_model("first").digest)
@@ -71,7 +72,7 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     assert [record.getMessage() for record in caplog.records if record.levelno >= logging.WARNING] == []
 
     caplog.clear()
-    assert network["North"].create_task("first", MODEL, rounds=3, budget=900) == task
+    assert network["North"].create_task("first", SCORED, rounds=3, budget=900) == task
     assert caplog.text == ""
     with fl.connect(network["East"].profile) as auditor:
         fetched = auditor.result("first")
@@ -82,7 +83,7 @@ def test_a_task_is_trained_scored_and_paid(network, caplog):
     )
     np.testing.assert_array_equal(fetched.model.predict(x), network["East"].predict(result.committed, x))
     with pytest.raises(LedgerRefused, match="first exists with other fields") as error:
-        network["North"].create_task("first", MODEL, rounds=4, budget=900)
+        network["North"].create_task("first", SCORED, rounds=4, budget=900)
     assert "create_task('first-2', {'from': 'first'}" in error.value.remedy
 
 

@@ -122,7 +122,7 @@ def test_a_job_with_a_gradient_evaluates_twice_in_a_round_and_pays_as_one_withou
             calls.append(task)
             return {"loss": on_all(net, data)["loss"] + offset}
 
-        local["A"].create_task(task, fl.weights_of(network()), rounds=2, budget=9000)
+        local["A"].create_task(task, fl.weights_of(network()), rounds=2, budget=9000, masking=False)
         holdout = dict.fromkeys(names, (X, Y))
         result = local.train(task, data, holdout=holdout, model=network, fit=fit, evaluate=evaluate)
         return [result.scores[name].payment for name in names]

@@ -9,7 +9,7 @@ from pages import Page, Shell, output_of, own_network
 def test_a_pytorch_module_learns_the_digits_as_the_guide_shows(guide, tmp_path):
     printed = output_of("python digits.py", follow_example(Page.read(f"{guide}.md"), tmp_path))
 
-    assert float(printed.out.splitlines()[3].split()[2]) > 0.7
+    assert float(printed.out.splitlines()[3].split()[2].lstrip("≈")) > 0.7
 
 
 @pytest.mark.release

@@ -226,7 +226,7 @@ def test_clipping_stops_the_job_and_the_quantisation_that_it_names_gives_the_rig
     assert re.search("learning rate is too high.*clipped-update.*affects every member's model", raised.value.remedy)
 
     quantisation = json.loads(re.search(r"quantisation=(\{.*\})", raised.value.remedy)[1])
-    north.create_task("wide", {"from": "clipped"}, quantisation=quantisation)
+    north.create_task("wide", {"from": "clipped"}, masking=False, quantisation=quantisation)
 
     assert network.train("wide", **options).model["price"].tolist() == prices.tolist()
     assert network.train("clipped", accept="clipped-update", **options).model["price"].tolist() == [2**20, 0.5, 2**20]

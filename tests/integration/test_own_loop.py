@@ -65,7 +65,9 @@ def is_lock_free():
 @pytest.mark.parametrize("fields", [{}, {"masking": {"groups": 1}}], ids=["plain", "masked"])
 def test_three_loops_reach_the_pooled_model_and_are_paid(network, fields):
     name = f"three-{len(fields)}"
-    network["North"].create_task(name, fl.weights_of([np.zeros(2)]), rounds=3, budget=900, accept=True, **fields)
+    network["North"].create_task(
+        name, fl.weights_of([np.zeros(2)]), rounds=3, budget=900, accept=True, **{"masking": False} | fields
+    )
 
     def take_part(me, data):
         weight = np.zeros(2)

@@ -204,13 +204,15 @@ def test_a_command_is_copied_and_an_opened_part_stays_open(pages, window):
 def test_the_verdict_on_a_new_task_follows_edits_during_a_slow_answer(pages, window):
     page, held = window.new_page(), []
     page.goto(f"{pages.url}/tasks/new?template=heart")
-    page.route(lambda url: "id=First" in url, lambda route: held.append(route))  # noqa: PLW0108 - Playwright marks it
+    page.route(lambda url: "id=heart" in url, lambda route: held.append(route))  # noqa: PLW0108 - Playwright marks it
     page.evaluate("document.addEventListener('htmx:config:request', () => window.asked = (window.asked ?? 0) + 1)")
-    for number, name in enumerate(("First", "Second", "third"), 1):
+    for number, name in enumerate(("heart", "stroke", "third"), 1):
         page.get_by_label("Name").fill(name)
         while page.evaluate("window.asked ?? 0") < number or not held:
             page.wait_for_timeout(50)
     held[0].continue_()
 
-    page.get_by_text("FL-TOKEN-FUNDS").wait_for()  # Only the last name is valid, and gets as far as the reward budget.
+    page.get_by_text(
+        "and your organisation has"
+    ).wait_for()  # Only the last name is free, and gets as far as the reward budget.
     page.close()

@@ -62,14 +62,16 @@ def own_code_by_command(me):
 
 def unregistered(me):
     with fl.connect(me.profile.with_name("org2")) as other:
-        return raised(other.create_task, "early", fl.weights_of(build), trainers=["North"])
+        return raised(other.create_task, "early", fl.weights_of(build), trainers=["North"], masking=False)
 
 
 MISTAKES = {
     "The folder is not found": lambda me: raised(fl.connect, "org1"),
     "Your organisation has not registered": unregistered,
     "Too few organisations for masks": lambda me: raised(me.create_task, "hidden", fl.weights_of(build), masking=True),
-    "No tokens for the reward": lambda me: raised(me.create_task, "paid", fl.weights_of(build), budget=900),
+    "No tokens for the reward": lambda me: raised(
+        me.create_task, "paid", fl.weights_of(build), budget=900, masking=False
+    ),
     "The task does not exist yet": lambda me: raised(me.train, "later", DATA, model=build, fit=fit),
     "The task exists with other settings": changed_task,
     "`weights_of` is missing": lambda me: raised(me.create_task, "line", build()),

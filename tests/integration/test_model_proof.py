@@ -196,7 +196,7 @@ def test_a_model_that_one_member_has_made_alone_gets_a_warning(network, tmp_path
 def test_the_members_warnings_travel_without_the_earlier_task_or_the_reason(network, tmp_path):
     north, x, file = network["North"], np.linspace(0, 1, 40), tmp_path / "model.safetensors"
     network.declare("care", dict.fromkeys(NAMES, (x[:, None], x)))
-    north.create_task("earlier", fl.weights_of(MODEL), rounds=1, config={"rate": 1}, purpose="care")
+    north.create_task("earlier", fl.weights_of(MODEL), rounds=1, config={"rate": 1}, purpose="care", masking=False)
     network.train("earlier", dict.fromkeys(NAMES, x), model=MODEL, fit=fit)
     assert run("task", "next", "earlier", "later", "--without", "East", "--profile", north.profile).exit_code == 0
     result = network.train("later", dict.fromkeys(NAMES[:2], x), model=MODEL, fit=fit)

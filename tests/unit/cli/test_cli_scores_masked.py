@@ -45,17 +45,17 @@ def test_single_masked_group_has_no_scores_and_the_output_says_why(
     call: Any, consortium: Consortium, names: Any
 ) -> None:
     create(consortium, names, groups=1, budget=900)
-    assert "updates are masked in one group, so all trainers are paid equally" in call("scores", TASK).stdout
+    assert "this masked task computes none, because its scoring rule is standing" in call("scores", TASK).stdout
     early = call("scores", TASK, "--explain", "Org1MSP").stdout
     assert early == "Org1MSP was paid nothing yet: no round of the task task-1 has been settled.\n"
     consortium.run()
 
     people, why, rounds, *_ = call("scores", TASK).stdout.split("\n\n")
     assert [line.split()[5:] for line in people.splitlines()[1:]] == [["-", "-", "300"]] * 3
-    assert why.startswith("There are no contribution scores: updates are masked in one group")
+    assert why.startswith("There are no contribution scores: this masked task computes none")
     assert rounds.splitlines()[2].split()[2:] == ["900", *["-", "/", "300"] * 3]
     told = call("scores", TASK, "--explain", "Org1MSP").stdout
-    assert "All updates are masked in one group. No single one can be read, so none is scored." in told
+    assert "All updates are masked in one group, and this task scores none, because" in told
     assert "Training: 675 / 3 trainers = 225 tokens" in told
     assert "point" not in told  # there are none
 

@@ -50,5 +50,5 @@ def test_the_table_has_each_contribution_and_leads_to_its_calculation(pages):
 
 def test_a_task_without_scores_says_why(pages):
     page = pages.get("/tasks/masked/pay").text
-    assert "updates are masked in one group, so all trainers are paid equally" in page
+    assert "this masked task computes none" in page
     assert "<svg" not in page.partition('id="shares"')[2]

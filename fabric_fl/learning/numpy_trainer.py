@@ -32,25 +32,23 @@ OPTIMIZERS = ("sgd",)
 _WIDTHS = "Give the widths from the features to the outputs, such as [30, 16, 1] for one output."
 
 
-def describe_mlp(layers: Sequence[int], loss: str = "binary_crossentropy", seed: int | None = None) -> ModelDescription:
+def describe_mlp(layers: Sequence[int], loss: str = "binary_crossentropy", seed: int = 0) -> ModelDescription:
     """Return the architecture and random initial weights of a multilayer perceptron with these layer widths.
 
-    The widths begin with the number of inputs. Without a `seed`, the weights are those of seed 0, unless a task with
-    them could reveal an update. That task then gets its own.
+    The widths begin with the number of inputs.
 
     Raises:
         ModelError: The widths or the loss are not valid.
     """
     architecture = json.dumps({"layers": list(layers)}, separators=(",", ":"))
     widths = _parse_layer_widths(architecture, loss)
-    generator = np.random.default_rng(seed or 0)
+    generator = np.random.default_rng(seed)
     named: list[tuple[str, npt.NDArray[Any]]] = []
     for index, (inputs, outputs) in enumerate(pairwise(widths)):
         limit = (6.0 / (inputs + outputs)) ** 0.5
         named.append((f"dense_{index}/kernel", generator.uniform(-limit, limit, (inputs, outputs)).astype(np.float32)))
         named.append((f"dense_{index}/bias", np.zeros(outputs, np.float32)))
-    draw = partial(describe_mlp, widths, loss) if seed is None else None
-    return ModelDescription(KIND, architecture, loss, ModelBlob(Tensors.in_order(named)), draw=draw)
+    return ModelDescription(KIND, architecture, loss, ModelBlob(Tensors.in_order(named)))
 
 
 class NumpyTrainer(BaseTrainer):

@@ -1,7 +1,7 @@
 """Give a new task its own initial weights, if the default ones would let its sums be subtracted from earlier ones.
 
 Tasks with the same columns get the same weights from the default seed. If their trainers differ, the difference of
-their first sums can be one member's update. A user's own weights, and a named seed, are never replaced.
+their first sums can be one member's update. A model that a user has built, and a named seed, are never replaced.
 """
 
 from __future__ import annotations
@@ -14,7 +14,6 @@ from dataclasses import replace
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerFormatError
 from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_compared
-from fabric_fl.tasks.guard_choice import choice_in, with_guard
 from fabric_fl.tasks.resolve import task_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.errors import FLError
@@ -47,14 +46,13 @@ def with_original_draw(draft: TaskDraft, existing: Task | None) -> TaskDraft:
 
 def _can_draw(draft: TaskDraft) -> bool:
     is_built = draft.request is not None and draft.request.terms is not None and kind_of(draft.request.kind).is_trained
-    return "seed" not in draft.spec and (is_built or draft.draw is not None)
+    return is_built and "seed" not in draft.spec
 
 
 def _drawn(draft: TaskDraft, name: str) -> TaskDraft:
-    seed, request = seed_of(name, draft.spec["trainers"]), draft.request
-    if request is not None and request.terms is not None:
-        return replace(draft, request=replace(request, seed=seed)).with_terms(request.terms)
-    assert draft.draw is not None
-    model, initial = draft.draw(seed).encoded()
-    spec = with_guard(draft.spec | {"model": model}, initial, choice_in(draft.spec))
-    return replace(draft, spec=spec, initial=initial)
+    request = draft.request
+    assert request is not None
+    assert request.terms is not None
+    return replace(draft, request=replace(request, seed=seed_of(name, draft.spec["trainers"]))).with_terms(
+        request.terms
+    )

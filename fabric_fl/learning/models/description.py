@@ -37,7 +37,6 @@ class ModelDescription:
         noise_obstacle: Why the model cannot be trained with differential privacy; "" if no reason is known.
         earlier: Returns the description that 0.5.0 made of the same model, if that differs, for a task that exists.
         adapted: The names of the Keras `Normalization` layers whose statistics of records the task would publish.
-        draw: Returns the description with the initial weights of a seed; None if its author has chosen the weights.
     """
 
     kind: str
@@ -48,7 +47,6 @@ class ModelDescription:
     noise_obstacle: str = ""
     earlier: Callable[[], ModelDescription] | None = field(default=None, compare=False, repr=False)
     adapted: tuple[str, ...] = field(default=(), compare=False, repr=False)
-    draw: Callable[[int], ModelDescription] | None = field(default=None, compare=False, repr=False)
 
     def to_spec(self, blob: HasDigest) -> dict[str, Any]:
         """Return the `model` field of a task specification, with the digest and size of the initial weights' blob."""

@@ -80,7 +80,7 @@ def test_the_same_members_still_start_from_the_default_weights(jobs, train):
     assert jobs.ledger.task("second").model.initial == jobs.ledger.task("first").model.initial
 
 
-def test_a_network_without_a_seed_gets_its_own_weights_and_one_with_a_seed_keeps_them(jobs):
+def test_a_network_from_python_keeps_its_weights_and_another_seed_needs_no_consent(jobs):
     def create(task, members, **seed):
         model = describe_mlp([3, 1], "mean_squared_error", **seed)
         return jobs.create(task, model, trainers=members, validators=members).model.initial
@@ -88,9 +88,10 @@ def test_a_network_without_a_seed_gets_its_own_weights_and_one_with_a_seed_keeps
     first = create("four", NAMES)
     assert jobs.run("four", **BUILT_IN) == {}
 
-    assert create("three", THREE) == create("three", THREE) != first
+    assert create("three", THREE, seed=1) != first
     assert jobs.run("three", jobs.only(*THREE), **BUILT_IN) == {}
-    assert create("seeded", THREE, seed=0) == first
+    assert create("same", THREE) == first
+    assert jobs.said("other initial weights")
 
 
 def test_from_the_users_own_first_model_the_jobs_decide_by_their_records(jobs):

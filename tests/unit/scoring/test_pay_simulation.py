@@ -9,7 +9,7 @@ import pytest
 
 from bench import sites
 from bench.pay import __main__ as tables
-from bench.pay import goals, idling, lengthening, natural, shapley
+from bench.pay import goals, idling, lengthening, masked, natural, shapley
 from bench.pay.batches import Case, Setting, score, settle
 from bench.pay.cases import attacked
 from bench.pay.coalitions import Federation, coalitions, shapley_values
@@ -34,6 +34,12 @@ def test_equal_work_is_paid_about_equally_and_all_of_the_money_is_paid():
     pay = pay_of()
     assert sum(pay) == pytest.approx(4, abs=1e-6)
     assert min(pay) > 0.75
+
+
+def test_under_masks_a_member_that_sends_noise_earns_as_little_as_in_a_plain_task():
+    plain, with_gradients, without = masked.payments(Setting("digits", 0, 0.1, 1, 4), "noise", 5, seed=1, runs=1)[:, 0]
+    assert with_gradients == pytest.approx(plain, abs=0.05)
+    assert max(plain[0], without[0]) < 0.5 < min(without[1:])
 
 
 def test_more_data_earns_more():

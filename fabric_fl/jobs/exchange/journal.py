@@ -89,4 +89,5 @@ class ExchangeJournal:
 
 
 def _decode_probes(fields: dict[str, Any]) -> Probes:
-    return Probes(**fields | {"integers": np.frombuffer(bytes.fromhex(fields["integers"]), "<i2").reshape(PROBES, -1)})
+    integers = np.frombuffer(bytes.fromhex(fields["integers"]), "<i2").reshape(PROBES, -1)
+    return Probes(integers, fields["scales"], fields["factors"], fields["limit"])

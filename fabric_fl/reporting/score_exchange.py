@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from fabric_fl.learning.registry import kind_of
 from fl_chaincode.records import Task
 
 FEWEST_PROBERS = 3
@@ -19,6 +20,8 @@ def obstacle_to_exchange(spec: Mapping[str, Any], weights: int) -> str:
         return "its updates are not masked"
     if (rule := spec["scoring"]["rule"]) != "merit":
         return f"its scoring rule is {rule}, and not merit"
+    if not kind_of(spec["model"]["kind"]).is_trained:
+        return "it adds up totals, and scores could reveal a single member's"
     if spec.get("privacy"):
         return "it has noise, and no privacy budget covers the scores"
     if len(set(spec["trainers"]).intersection(spec["validators"])) < FEWEST_PROBERS:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import OrganisationContext
-from fabric_fl.reporting.score_exchange import obstacle_to_exchange
+from fabric_fl.reporting.score_exchange import most_weights, obstacle_to_exchange
 from fl_chaincode.records import Task
 
 _CODE = "FL-TASK-EXCHANGE"
@@ -12,8 +12,11 @@ _OTHER_TASK = "Nothing was sent. Ask the creator for a task with `scoring: {exch
 
 
 def require_allowed_exchange(member: OrganisationContext, task: Task) -> None:
-    """Raise an error if the organisation wants masks alone, and would train in a task that makes the exchange."""
-    if task.scoring.exchange and not member.allows_exchange and member.msp_id in task.trainers:
+    """Raise an error if the organisation would train in an exchange that its settings or the task's fields forbid."""
+    if not task.scoring.exchange or member.msp_id not in task.trainers:
+        return
+    require_safe_exchange(task, most_weights(task))
+    if not member.allows_exchange:
         raise FabricFLError(
             f"{member.msp_id} takes part in no score exchange, and {task.id} makes one",
             code=_CODE,

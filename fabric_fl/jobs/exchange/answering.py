@@ -19,6 +19,7 @@ from fabric_fl.scoring.exchange.sketch import Sketcher
 from hlf.osutil import scheduler
 
 _SHORTEST_PAUSE_S, _LONGEST_PAUSE_S = 0.005, 1.0
+_LONGEST_RETRY_S = 300.0
 
 _log = logging.getLogger(__name__)
 
@@ -56,6 +57,7 @@ class Answering:
         self.refusal: UnscoredError | None = None
         self._own_sketch: npt.NDArray[np.int64] | None = None
         self._has_shared = False
+        self._retry_s = _LONGEST_PAUSE_S
         self._done: set[str] = set()
         self._wakeup, self._ended = scheduler.event(), scheduler.event()
         self._active_at = scheduler.monotonic()
@@ -112,6 +114,8 @@ class Answering:
             return False
         except Exception as error:  # noqa: BLE001 -- No error of the exchange may end a job.
             _log.info("%s tries again to exchange scores of round %d: %r", holder.name, holder.round.number, error)
-            self._ended.wait(_LONGEST_PAUSE_S)
+            self._wakeup.wait(self._retry_s)
+            # Each try can leave new blobs in the store, which also needs room for updates.
+            self._retry_s = min(2 * self._retry_s, _LONGEST_RETRY_S)
             return False
         return True

@@ -15,7 +15,6 @@ from fabric_fl.aggregation import UpdateInput
 from fabric_fl.aggregation.inputs import bits_of
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.wide import WideTensors
-from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.exchange.answering import Answering, Parts
 from fabric_fl.jobs.exchange.journal import ExchangeJournal
@@ -117,8 +116,8 @@ class HolderRole:
             parts = self._parts(masked, round_, reveals or self._reveals(round_))
         except WarningError:
             raise
-        except FabricFLError as error:  # The next status tries again.
-            _log.info("%s cannot exchange scores of round %d: %s", self._context.msp_id, round_.number, error)
+        except Exception as error:  # noqa: BLE001 -- No error of the exchange may end a job. The next status tries again.
+            _log.info("%s cannot exchange scores of round %d: %r", self._context.msp_id, round_.number, error)
             return
         if parts is not None:
             self._stored.add(round_.number)

@@ -79,12 +79,12 @@ class Prober:
             sums = {_members(row): self._sketch_of_sum(sketcher, round_, row) for row in rows}
             units = self._units(round_, rows)
             probes = self._share_probes(round_, answering, partial(self._probes, round_, inputs, rows, earlier, sums))
-        except (UnscoredError, WarningError):
+            products = probes.products(self._await_answers(answering), holder.round.holders, sums)
+        except (UnscoredError, StoppedError, WarningError):
             raise
         except Exception as error:
             self._warn(round_, error)
             raise UnscoredError(NO_PROBE, self._context.msp_id) from error
-        products = probes.products(self._await_answers(answering), holder.round.holders, sums)
         scores = limited_scores(np.array([units[member] * each for member, each in products.items()]).T)
         return dict(zip(products, scores.T, strict=True))
 

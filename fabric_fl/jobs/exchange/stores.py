@@ -5,9 +5,10 @@ from __future__ import annotations
 import hashlib
 import logging
 import re
+from collections.abc import Callable
 from contextlib import closing, suppress
 
-from fabric_fl.blobs import BlobReader, BlobRefusedError, BlobStore, BlobStoreError, StoreWaitError
+from fabric_fl.blobs import BlobReader, BlobRefusedError, BlobStore, StoreWaitError
 from fabric_fl.blobs.notes import note_name
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.exchange.journal import ExchangeJournal
@@ -44,27 +45,33 @@ class RoundStores:
 
     def find(self, owner: str, subject: str) -> bytes | None:
         """Return the digest in a holder's note; None if there is none, or its store cannot be read."""
-        store = self._reader.store_of(owner)
-        return None if store is None else store.note(self._note_name(owner, subject)).read()
+        name = self._note_name(owner, subject)
+        return self._read(owner, lambda store: store.note(name).read())
 
     def get(self, owner: str, digest: bytes, size: int) -> bytes | None:
         """Return a holder's blob; None if its store gives none with this digest and size."""
-        if (store := self._reader.store_of(owner)) is None:
-            return None
-        try:
+
+        def verified(store: BlobStore) -> bytes | None:
             with closing(store.chunks(digest.hex(), size)) as chunks:
                 content = b"".join(chunks)
-        except BlobStoreError as error:
-            _log.debug("no message from %s: %s", owner, error)
+            return content if len(content) == size and hashlib.sha256(content).digest() == digest else None
+
+        return self._read(owner, verified)
+
+    def _read(self, owner: str, read: Callable[[BlobStore], bytes | None]) -> bytes | None:
+        try:
+            store = self._reader.store_of(owner)
+            return None if store is None else read(store)
+        except Exception as error:  # noqa: BLE001 -- Whatever the cause, the reader looks again until its wait ends.
+            _log.debug("no message from %s: %r", owner, error)
             return None
-        return content if len(content) == size and hashlib.sha256(content).digest() == digest else None
 
     def _note_name(self, owner: str, subject: str) -> str:
         return note_name(f"{self._round.task}/scores/{self._round.seed.hex()}/{subject}", owner)
 
 
 def delete_messages(number: int, own: BlobStore, journal: ExchangeJournal) -> None:
-    """Delete this organisation's messages of a round. If its store does not answer, the next job tries again."""
+    """Delete this organisation's messages of a round. If its store fails, the task's next job tries again."""
     try:
         with suppress(BlobRefusedError):  # A guest may not delete at its operator.
             for name in journal.sent(number):

@@ -14,11 +14,14 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
+import numpy as np
 import pytest
 from click.testing import CliRunner
+from separate_jobs import NAMES, separate_jobs
 from served_store import MB, QUOTA, SHARE, serving
 from waiting import wait_for
 
+import fabric_fl as fl
 from bench.lines import Line, relay
 from fabric_fl.blobs import BlobRefusedError, BlobStore, BlobUnreachableError, StoreWaitError
 from fabric_fl.blobs.errors import StoreFullError
@@ -229,3 +232,25 @@ def test_doctor_warns_of_each_unencrypted_store_on_another_machine(served):
     warnings = check_encryption(served.settings("org1", stores=stores, store_options=options), "https://a.example")
 
     assert [each.problem.split()[3] for each in warnings] == ["Org2MSP", "Org4MSP"]
+
+
+def test_a_guest_that_cannot_delete_its_messages_is_scored_under_masks(served, guest, tmp_path, monkeypatch):
+    def step(model, job):
+        return {"w": (model["w"] + job.data[0][0]) / 2}
+
+    def evaluate(model, data):
+        return {"loss": float(np.mean((model["w"] - data[0]) ** 2))}
+
+    model = {"w": np.zeros(50)}
+    stores = {"Org3MSP": guest}
+    monkeypatch.setattr("network_in_memory.BlobStore", lambda path: stores.get(path.parent.name) or BlobStore(path))
+    with separate_jobs(tmp_path) as jobs:
+        jobs.creator._member.others["Org3MSP"] = store_of(served.settings("org1"), "Org3MSP", served.url + SHARE)
+        jobs.tables = {name: (np.full((100, 50), -1.0 if name == "West" else 1.0), np.zeros(100)) for name in NAMES}
+        options = {"model": lambda: dict(model), "fit": step, "evaluate": evaluate}
+        jobs.create("t", fl.weights_of(model), rounds=2, scoring={"exchange": True})
+        assert jobs.run("t", **{name: options | {"holdout": data} for name, data in jobs.tables.items()}) == {}
+        assert [each.settlement.lacking for each in jobs.ledger.scores("t").rounds] == [None, None]
+        scores = jobs.creator.result("t").scores
+    assert scores["West"].contribution < 0.5 < 1 < scores["East"].contribution
+    assert len(list(served.blobs.glob(".guests/Org3MSP/*.blob"))) >= 2 * (5 + 5 + 4), "shares, indices and answers"

@@ -76,6 +76,21 @@ def test_models_checkpoints_and_metrics_are_flowers(tmp_path, base, options, nod
     assert np.array_equal(np.load("checkpoint-4.npy"), result.model[0])
 
 
+def test_under_masks_each_node_is_scored_and_opposite_outcomes_earn_least(tmp_path):
+    changes = [
+        ("(40, 60, 400, 9, 70)[part % 5], 4)", "400, 52)"),
+        ("x @ [1, -2, 3, 0.5] + part", "x @ ([1, -2, 3, 0.5] * 13) * (-1 if part == 3 else 1)"),
+        ("np.zeros(4, np.float32)", "np.zeros(52, np.float32)"),
+        ("rounds = 4", "rounds = 2"),
+    ]
+
+    result = fl.flower.run(write_app(tmp_path / "app", changes=changes), nodes=4)
+
+    assert result.committed.task.scoring.exchange
+    *honest, harmful = (score.contribution for score in result.scores.values())
+    assert harmful < 0.5 < min(honest)
+
+
 def test_flowers_defaults_hold_and_the_ledger_samples_the_strategys_share(tmp_path):
     app = write_app(tmp_path / "app", options="fraction_train=0.9, fraction_evaluate=0")
 

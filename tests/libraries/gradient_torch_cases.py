@@ -130,3 +130,24 @@ def test_a_job_with_a_gradient_evaluates_twice_in_a_round_and_pays_as_one_withou
     with temporary_network(names, tokens=18000) as local:
         assert paid("gradient", 0) == pytest.approx(paid("differences", 0.1), rel=0.01)
     assert calls.count("gradient") <= 3 * (3 + 2 * 2) < calls.count("differences")
+
+
+def test_under_masks_each_member_is_scored_and_opposite_labels_earn_least():
+    names = ["A", "B", "C", "D"]
+    data = dict.fromkeys(names, (X, Y)) | {"D": (X, 1 - Y)}
+
+    def fit(net, job):
+        optimizer = torch.optim.SGD(net.train().parameters(), 0.1)
+        optimizer.zero_grad()
+        cross_entropy(net(job.data[0]), job.data[1]).backward()
+        optimizer.step()
+
+    def normalised():
+        torch.manual_seed(0)
+        return nn.Sequential(nn.Linear(4, 8), nn.BatchNorm1d(8), nn.Tanh(), nn.Linear(8, 2))
+
+    with temporary_network(names, tokens=800) as local:
+        assert local["A"].create_task("t", fl.weights_of(normalised), rounds=2, budget=800).scoring.exchange
+        result = local.train("t", data, holdout=data, model=normalised, fit=fit, evaluate=on_all)
+        *honest, harmful = (score.contribution for score in result.scores.values())
+    assert harmful < 0.5 < 1 < min(honest)

@@ -2,18 +2,30 @@
 
 import threading
 import time
+from contextlib import closing
 
 import numpy as np
 import pytest
+from plants import Fleet
 from separate_jobs import NAMES, separate_jobs
 from waiting import wait_for
 
 import fabric_fl as fl
+from fabric_fl.blobs import BlobStore, StoreWaitError
+from fabric_fl.devices import DeviceTrainer
+from fabric_fl.devices.enrolment import add_device
+from fabric_fl.jobs.exchange import answering
+from fabric_fl.jobs.exchange.holder import HolderRole
 from fabric_fl.jobs.exchange.journal import ExchangeJournal
+from fabric_fl.jobs.exchange.stores import RoundStores
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
+from fabric_fl.learning.registry import STUDIES
 from fabric_fl.ledger import FLLedger
 from fabric_fl.scoring.exchange.protocol import PROBE, SKETCH, Holder
 from fl_chaincode.records import Opening, Vote
+from fl_device.client import Device, Identity
+from fl_device.data import OwnData
+from hlf.osutil.ports import free_ports
 
 WEIGHTS, BUDGET = 100, 2400
 SLOPES = np.random.default_rng(0).normal(size=WEIGHTS)
@@ -163,6 +175,61 @@ def test_an_error_in_the_users_code_while_probing_ends_no_job(jobs):
     assert "MemoryError: too large" in warning
 
 
+def test_unexpected_errors_at_the_beginning_and_while_answers_are_read_cost_no_job_and_no_scores(jobs, monkeypatch):
+    begun, read, parts, chunks = set(), set(), HolderRole._parts, BlobStore.chunks
+
+    def begins_badly(role, *given):
+        if role._context.msp_id == "Org4MSP" and not begun:
+            begun.add(role)
+            raise IndexError
+        return parts(role, *given)
+
+    def reads_badly(store, digest, size):
+        if threading.current_thread().name == "score-answers" and digest not in read:
+            read.add(digest)
+            raise OSError
+        return chunks(store, digest, size)
+
+    monkeypatch.setattr(HolderRole, "_parts", begins_badly)
+    monkeypatch.setattr(BlobStore, "chunks", reads_badly)
+    assert scores_of(jobs, rounds=1, validators=NAMES[:3])["West"].contribution < 0.5
+    assert (len(begun), len(read)) == (1, 3 * 4)
+
+
+def test_a_store_that_refuses_notes_is_not_filled_with_sketches(jobs, monkeypatch):
+    tries, announce = [], RoundStores.announce
+
+    def refuses_in_the_east(stores, subject, digest):
+        if stores._reader.msp_id != "Org3MSP" or subject != SKETCH:
+            return announce(stores, subject, digest)
+        tries.append(digest)
+        raise StoreWaitError("no notes")
+
+    monkeypatch.setattr(RoundStores, "announce", refuses_in_the_east)
+    monkeypatch.setattr(answering, "_LONGEST_PAUSE_S", 0.02)
+    assert "a message from East was missing" in str(scores_of(jobs, rounds=1, patience_s=4))
+    assert len(tries) < 20
+
+
+def test_an_organisation_of_devices_is_scored_and_scores_the_others(tmp_path):
+    address, machines = f"127.0.0.1:{free_ports(1)[0]}", []
+    for number in range(2):
+        file, data = tmp_path / f"press-{number}.json", tmp_path / f"press-{number}.npz"
+        add_device(tmp_path / "devices", file.stem, f"https://{address}", file)
+        np.savez(data, **dict(zip("xy", records(10 + number, 200), strict=True)))
+        machines.append(Device(Identity.load(file), OwnData(data)))
+    model = fl.learning.describe_mlp([WEIGHTS, 1], "mean_squared_error")
+    plant = DeviceTrainer(tmp_path / "devices", address, records(100, 300), enough=100, least=2)
+    with closing(plant), Fleet(machines), separate_jobs(tmp_path, trainers=[plant, None, None, None]) as jobs:
+        prepare(jobs)
+        options = {name: {"model": None, "fit": None, "holdout": jobs.options[name]["holdout"]} for name in NAMES}
+        jobs.tables["North"] = options["North"]["holdout"] = None
+        jobs.create("t", model, scoring=EXCHANGE, training={"learning_rate": 0.1, "batch_size": 600})
+        assert jobs.run("t", **options) == {}
+        openings = list(jobs.ledger.records(Opening, {"task": "t"}))
+    assert [[score > 0 for score in each.scores.values()] for each in openings[:3]] == [[True, True, True, False]] * 3
+
+
 def test_a_job_that_is_started_again_shares_nothing_again_and_still_scores(jobs, monkeypatch):
     shared, may_answer = [], threading.Event()
     original = Holder.share
@@ -227,6 +294,19 @@ def test_a_joiner_checks_the_conditions_again(jobs, monkeypatch, change, why):
     create(jobs, budget=0)
     error = jobs.run("t", jobs.only("East"), **jobs.options)["East"]
     assert (error.code, why in error.message) == ("FL-TASK-EXCHANGE", True)
+    assert len(jobs.ledger.status("t").absent) == 4
+
+
+def test_a_joiner_refuses_an_analysis_whose_creator_has_added_the_exchange(jobs, monkeypatch):
+    create_task = FLLedger.create_task
+
+    def as_analysis(ledger, spec, *rest):
+        return create_task(ledger, spec | {"model": spec["model"] | {"kind": next(iter(STUDIES))}}, *rest)
+
+    monkeypatch.setattr(FLLedger, "create_task", as_analysis)
+    create(jobs)
+    with pytest.raises(fl.FabricFLError, match="although it adds up totals"):
+        jobs.members["East"].run("t")
     assert len(jobs.ledger.status("t").absent) == 4
 
 

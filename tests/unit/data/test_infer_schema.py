@@ -227,6 +227,7 @@ def test_task_draft_writes_two_files_and_overwrites_none(table):
     assert "Left out: Name: it may identify a person." in drafted.stdout
     task = table.with_name("task.yaml").read_text()
     assert task.startswith("id: died\ndata: schema.yaml\ntrainers: [City Hospital, Clinic 2, Clinic 3]\nmasking: true")
+    assert "scoring" not in task, "naming it would ask for a score exchange"
     again = draft(table, "--target", "died")
     assert again.exit_code != 0
     assert "are not overwritten" in again.stderr

@@ -310,6 +310,17 @@ def test_a_joiner_refuses_an_analysis_whose_creator_has_added_the_exchange(jobs,
     assert len(jobs.ledger.status("t").absent) == 4
 
 
+def test_a_job_has_its_transcript_on_disk_before_it_answers(jobs, monkeypatch):
+    def asks_for_another(holder, send, prober, values):
+        allowed.append(ExchangeJournal(jobs.members["East"].private / "t").may_answer(holder.round.j, prober, "aa"))
+        send(prober, values)
+
+    allowed = []
+    replacing(monkeypatch, "send_answer", "East", asks_for_another)
+    scores_of(jobs, rounds=1)
+    assert allowed == [False] * 4
+
+
 def test_the_first_transcript_for_a_model_and_prober_holds_for_every_process_on_the_folder(tmp_path):
     first, second = ExchangeJournal(tmp_path), ExchangeJournal(tmp_path)
     assert second.may_answer(1, "B", "cc")

@@ -18,6 +18,7 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.data import DataSpec, Schema, TableError
 from fabric_fl.data.counts import Counts, count, count_rounded, join, split, width
 from fabric_fl.data.random_rounding import keyed_uniform
+from fabric_fl.data.words import heading
 from fabric_fl.learning.disclosure.history_store import AnalysisHistory
 from fabric_fl.learning.disclosure.populations import patients_of
 from fabric_fl.learning.errors import DataError, ModelError
@@ -172,8 +173,8 @@ class CountsTrainer:
 
 def as_sent(counts: Counts, architecture: str) -> Counts:
     """Return an organisation's histograms, with zeros for the columns that the counting task leaves out."""
-    without = uncounted_in(architecture)
-    return {name: (0,) * len(cells) if name in without else cells for name, cells in counts.items()}
+    without = set(map(heading, uncounted_in(architecture)))  # As in the comparison with other tasks.
+    return {name: (0,) * len(cells) if heading(name) in without else cells for name, cells in counts.items()}
 
 
 def version_of(architecture: str) -> int:

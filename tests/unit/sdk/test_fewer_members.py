@@ -9,7 +9,9 @@ from fabric_fl.data import DataSpec
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.exposure.masked_weights import MaskedTasks
 from fabric_fl.ledger.taskgroup import Question
-from fabric_fl.tasks.tabular.counts_task import totals_of
+from fabric_fl.tasks.replace import count_for_replacement
+from fabric_fl.tasks.tabular.counts_task import as_sent, totals_of
+from fabric_fl.tasks.taskfile import read_task_file
 
 THREE = NAMES[:3]
 COLUMNS = {
@@ -72,6 +74,22 @@ def test_another_outcome_borrows_the_counts_of_the_numbers_and_other_numbers_are
     assert other.scaling["age"] == ("60", "30")
     assert float(other.scaling["rent"][0]) == pytest.approx(45, abs=1.5)
     assert MaskedTasks(jobs.ledger).exposed(jobs.ledger.task("renting-data")) == ()
+
+
+def test_a_task_with_borrowed_counts_keeps_them_when_it_is_replaced(jobs, train, tmp_path):
+    train("four", NAMES, "age", "debt", "late")
+    borrowed = train("moving", THREE, "age", "moved")
+    (file := tmp_path / "task.yaml").write_text(
+        "{id: moving, model: {kind: numpy-mlp}, data: moving.yaml, rounds: 2, trainers: [Org1MSP, Org2MSP, Org3MSP]}"
+    )
+
+    ready = count_for_replacement(jobs.ledger, None, jobs.creator._member.reader, read_task_file(file))
+
+    assert DataSpec.from_text(ready.spec["data"]) == borrowed
+
+
+def test_a_column_that_the_comparison_takes_for_left_out_is_not_sent_under_another_spelling():
+    assert as_sent({"age": (0, 7), "rent": (0, 9)}, '{"without": ["AGE"]}') == {"age": (0, 0), "rent": (0, 9)}
 
 
 def test_the_same_members_still_start_from_the_default_weights(jobs, train):

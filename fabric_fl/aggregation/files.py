@@ -132,15 +132,6 @@ def write(blob: Blob, path: Path) -> BlobFile:
     return BlobFile(path, hasher.hexdigest(), size)
 
 
-def measure(blob: Blob) -> tuple[str, int]:
-    """Return the digest and the size that a blob's file would have."""
-    hasher, size = hashlib.sha256(), 0
-    for piece in chunks(blob):
-        hasher.update(piece)
-        size += len(piece)
-    return hasher.hexdigest(), size
-
-
 def read_into(file: FileIO, view: memoryview) -> bool:
     """Fill `view` with the file's next bytes, and return whether the file had enough."""
     done = file.readinto(view)

@@ -23,7 +23,7 @@ References:
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import numpy as np
 
@@ -100,11 +100,18 @@ class Scaffold:
             unit: The factor that converts the integers in `sent` back to changes of model weights.
         """
         assert self._started is not None
-        factors = self._context.scales(sent.layout).factors
-        as_summed = (np.multiply(q, unit * factors.get(place, 1)) for place, q in enumerate(sent.arrays()))
-        update = result.delta.arrays() if self._is_first_rule else list(as_summed)
+        update = result.delta.arrays() if self._is_first_rule else self._as_summed(sent, unit)
         length = self._steps_times_learning_rate(j, result.num_examples)
         self._save(_State(j, self._started.correction, update, length, self._started.weight))
+
+    def revise(self, j: int, sent: Tensors, unit: float) -> None:
+        """Replace the update that `remember` has saved for model `j`, because it goes into the sum with more bits."""
+        if not self._is_first_rule and (stored := self._load()) is not None and stored.number == j and stored.length:
+            self._save(replace(stored, update=self._as_summed(sent, unit)))
+
+    def _as_summed(self, sent: Tensors, unit: float) -> list[Array]:
+        factors = self._context.scales(sent.layout).factors
+        return [np.multiply(q, unit * factors.get(place, 1)) for place, q in enumerate(sent.arrays())]
 
     def catch_up(self, newest: int) -> None:
         """Recompute the stored SCAFFOLD gradient correction from the last round in which this organisation trained.

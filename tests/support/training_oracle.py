@@ -72,7 +72,7 @@ class Federation:
             trained: Who has trained for it, and last in which round.
             summands: Whose updates have arrived: each member by itself, or whole masked groups.
             rounded: With `bits`, each member's update after random rounding. It must be a rounding of the oracle's.
-                A member that has asked for 32 bits has None.
+                A member that has asked for 32 bits has None, and its group then rounds nothing.
         """
         sent = {member: self._clipped(self._train(member, j, number)) for member, number in trained.items()}
         sizes = {member: len(self._data[member][1]) for member in sent}
@@ -81,7 +81,7 @@ class Federation:
             sent = self._shortened(sent, [member for group in summands for member in group])
         if "bits" in self._task and (j > 1 or "masking" not in self._task):
             for group, total in zip(summands, totals, strict=True):
-                for member in (member for member in group if rounded[member] is not None):
+                for member in group if all(rounded[member] is not None for member in group) else ():
                     self._require_rounding(sent[member], rounded[member], sizes[member] / total)
                     sent[member] = rounded[member]
         if "guard" in self._task and "masking" not in self._task:

@@ -173,6 +173,9 @@ class NarrowUpdate:
 def widened(blob: MaskedBlob, layout: Layout, weighting: UpdateWeighting, mask: PairMask) -> MaskedBlob:
     """Return a member's own masked update with 32 bits instead of 16. It has the same values, within a rounding.
 
+    This is only for an update whose own 32 bits are lost: its values are multiples of the group's step, so they do not
+    hide the remainders of another member's values.
+
     Args:
         blob: The update with 16 bits. One with 32 is returned as it is.
         layout: Names and shapes of the model's tensors.

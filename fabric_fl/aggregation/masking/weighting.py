@@ -45,6 +45,11 @@ class UpdateWeighting:
         """The bits by which the update is scaled down, so that its masking group's weighted sum fits int32."""
         return scale_shift(self.group, self.bound)
 
+    @property
+    def unit(self) -> float:
+        """The factor that converts the integers of `weigh` back to changes of weights."""
+        return 2.0 ** (self.shift - self.f) / self.num_examples
+
     def weigh(self, delta: Tensors) -> Tensors:
         """Return the update clipped, weighted by its number of examples and quantised, but not masked.
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from fabric_fl.aggregation import MaskedBlob, decode_masked
 from fabric_fl.aggregation.files import file_digest
 from fabric_fl.blobs import BlobCorruptError, BlobMissingError, BlobUnavailableError
 from fabric_fl.jobs.context import JobContext
@@ -76,6 +77,14 @@ def own_update(context: JobContext, number: int, digest: str, size: int, others:
         logger, "FL-WARN-STORE", "%s trains again for round %d, whose update is lost or damaged", context.msp_id, number
     )
     return None
+
+
+def own_fallback(context: JobContext, number: int, digest: str) -> MaskedBlob | None:
+    """Return the 32 bits that were saved beside a round's update with this digest; None if they are lost or damaged."""
+    entry, path = context.journal.update(number), context.journal.fallback_path(number)
+    if entry is None or entry.digest != digest or entry.fallback is None or not path.exists():
+        return None
+    return decode_masked(path.read_bytes()) if _is_intact(path, entry.fallback["digest"]) else None
 
 
 def publish_again(context: JobContext, status: TaskStatus) -> bool:

@@ -27,10 +27,10 @@ from bench.store_server import serving
 from fabric_fl import FabricFLError
 from fabric_fl.aggregation import encode
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate
-from fabric_fl.aggregation.masking.weighting import masked_blob
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.jobs import patience, signs_of_life
+from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.learning import describe_mlp, make_update
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger
@@ -288,13 +288,13 @@ def rounded(monkeypatch):
         updates.setdefault(header.base, {})[header.participant] = steps * weighting.group / header.num_examples
         return update
 
-    def full(header, *others):
+    def full(role, round_, header, *others, make=MaskedRole._full_update):
         updates.setdefault(header.base, {})[header.participant] = None
-        return masked_blob(header, *others)
+        return make(role, round_, header, *others)
 
     monkeypatch.setattr("fabric_fl.jobs.roles.plain_trainer.make_update", plain)
     monkeypatch.setattr(NarrowUpdate, "of", of)
-    monkeypatch.setattr("fabric_fl.jobs.roles.masked_trainer.masked_blob", full)
+    monkeypatch.setattr(MaskedRole, "_full_update", full)
     return updates
 
 

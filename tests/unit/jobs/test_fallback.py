@@ -1,6 +1,7 @@
 """Masked updates with 16 bits lose nothing: a group sends 32 in a round that needs them."""
 
 import threading
+from dataclasses import replace
 
 import numpy as np
 import pytest
@@ -8,7 +9,10 @@ from separate_jobs import NAMES, separate_jobs, table
 
 import fabric_fl as fl
 from fabric_fl.aggregation import encode
+from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.audit import replay_task
+from fabric_fl.jobs.scaffold import Scaffold
+from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger import FLLedger
 from fabric_fl.tasks.continuation import next_task
 
@@ -73,6 +77,20 @@ def test_an_update_that_16_bits_would_drown_has_32(tmp_path):
         assert [bool(jobs.ledger.round("t", number).fallbacks) for number in (2, 3)] == [True, False]
 
 
+def test_the_sum_after_a_fallback_has_each_update_in_full_so_its_remainders_show_no_member(tmp_path):
+    """Rounded updates would be multiples of one step. The sum's remainders would then be the small update of West."""
+    factors = {("West", 1): 1e-3, ("West", 2): 1e-3}
+    with separate_jobs(tmp_path) as jobs:
+        jobs.create("narrow", fl.weights_of(zeros), **NARROW)
+        jobs.create("full", fl.weights_of(zeros), **NARROW | {"bits": 32})
+
+        assert [jobs.run(task, **options(NAMES, factors)) for task in ("narrow", "full")] == [{}, {}]
+
+        assert jobs.ledger.round("narrow", 2).fallbacks
+        assert np.array_equal(jobs.weights("narrow", 2), jobs.weights("full", 2))
+        assert not list(tmp_path.rglob("fallback.safetensors"))
+
+
 @pytest.mark.parametrize("has_left", [False, True], ids=["while it is open", "after the files have left"])
 def test_a_round_that_has_fallen_back_is_repeated_without_training_again(tmp_path, monkeypatch, has_left):
     factors, trained, publish = {("West", 2): 100}, [], FLLedger.publish_update
@@ -101,7 +119,32 @@ def test_a_round_that_has_fallen_back_is_repeated_without_training_again(tmp_pat
 
         assert [len(jobs.ledger.round("t", number).fallbacks) for number in (2, 3)] == [4, 4]
         assert sorted(trained) == sorted([1, 2, 4] * 4)
-        assert jobs.weights("t", 2) == pytest.approx(expected(NAMES, factors), abs=1e-4)
+        assert jobs.weights("t", 2) == pytest.approx(expected(NAMES, factors), abs=5e-7)
+
+
+def test_scaffold_keeps_the_update_that_has_gone_into_the_sum(tmp_path, monkeypatch):
+    kept, save = {}, Scaffold._save
+
+    def noted(scaffold, state):
+        if state.number == 2 and state.length:
+            kept[scaffold._context.msp_id] = np.concatenate([array.ravel() for array in state.update])
+        save(scaffold, state)
+
+    def of(header, *others, make=NarrowUpdate.of):
+        update = make(header, *others)
+        return replace(update, clipped={"0:w": 1}) if header.participant == "Org4MSP" else update
+
+    monkeypatch.setattr(Scaffold, "_save", noted)
+    monkeypatch.setattr(NarrowUpdate, "of", of)
+    with separate_jobs(tmp_path) as jobs:
+        training = {"algorithm": "scaffold", "steps": 2}
+        jobs.create("t", describe_mlp([3, 1], "mean_squared_error"), training=training, **NARROW | {"rounds": 2})
+
+        assert jobs.run("t", **{name: {"model": None, "fit": None} for name in NAMES}) == {}
+
+        assert jobs.ledger.round("t", 2).fallbacks
+        before, after = (jobs.creator.model("t", j).tensors.flat() for j in (1, 2))
+        assert np.mean([*kept.values()], axis=0) == pytest.approx(before - after, abs=2e-7)
 
 
 def test_an_unnamed_variance_stays_positive(tmp_path):

@@ -22,6 +22,7 @@ from fabric_fl.data import DataSpec
 from fabric_fl.data.analysis_plan import Plan
 from fabric_fl.reporting.model_quality import outcome
 from fabric_fl.web.charts.analysis_charts import pictures
+from fabric_fl.web.rendering import environment
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of the programs that are compared with
 
@@ -100,7 +101,8 @@ def test_the_chart_keeps_the_row_of_a_ratio_that_changes_over_time():
     said = analysis.answer(report, Context(None))
 
     assert not said.shows_ratio
-    assert "therapy" in repr(pictures(analysis, report, said).forest).lower()
+    chart = environment().get_template("result_parts.html").module.forest(pictures(analysis, report, said).forest)
+    assert ("Therapy" in chart, "Green" in chart) == (True, False)  # Its row has no mark.
 
 
 def test_a_logistic_regression_uses_a_tenure_and_warns_that_it_may_be_the_follow_up_time():

@@ -50,6 +50,7 @@ def count_data(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: Ta
         created = terms_of(existing.data) if (existing := ledger.find_task(draft.spec["id"])) else None
         if created is not None and created.uncounted == terms.uncounted:  # It was created without counts of its own.
             return draft.with_terms(replace(terms, counts=created.counts, counted=created.counted))
+        draft = draft.as_new()  # It may still follow a plain task that it replaces.
         raise_if_warning_is_error(draft)
         kind, without = kind_of(draft.spec["model"]["kind"]), set[str]()
         if kind.is_trained and (others := _subtractable_tasks(ledger, draft, terms)):

@@ -11,6 +11,11 @@ import fabric_fl as fl
 from fabric_fl.jobs.preconditions import AGREED_VARIABLE
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.sent_updates import has_update
+from fabric_fl.tasks.create import create_task
+from fabric_fl.tasks.replace import count_for_replacement
+from fabric_fl.tasks.resolve import resolve
+from fabric_fl.tasks.taskfile import read_task_file
+from fabric_fl.workspace.actions import continue_task
 
 MODEL = describe_mlp([3, 1])
 OBSTACLES = {
@@ -112,6 +117,33 @@ def test_a_trainer_that_has_joined_is_not_asked_again(jobs):
     jobs.members["South"].ledger.join_task("open", None)
 
     assert joins(jobs.members["South"], "open")
+
+
+def test_continuing_another_organisations_plain_task_is_no_way_around_the_agreement(jobs):
+    south = jobs.members["South"]._member
+    jobs.create("open", masking=False)
+
+    with pytest.raises(fl.FabricFLError, match=r"(?s)^FL-TASK-UNMASKED: .*--plain"):
+        continue_task(south, "open", "souths")
+
+    assert jobs.ledger.find_task("souths") is None
+    assert continue_task(south, "open", "souths", plain=True).record.masking is None
+    assert continue_task(jobs.creator._member, "open", "norths").record.masking is None
+
+
+def test_the_masked_successor_of_a_plain_task_has_masked_initial_counts(jobs, tmp_path):
+    north, file, schema = jobs.creator._member, tmp_path / "task.yaml", tmp_path / "schema.yaml"
+    columns = "target: y\ncolumns: [{name: y, kind: yes-no}, {name: x, kind: number, low: 0, high: 9%s}]"
+    file.write_text(f"id: t\ntrainers: {list(NAMES)}\ndata: schema.yaml")
+    schema.write_text(columns % ", usual: [2, 7]")
+    old = create_task(north.ledger, north.store, north.msp_id, read_task_file(file, plain=True))
+    schema.write_text(columns % "")
+
+    draft = resolve(north.ledger, read_task_file(file), old)
+
+    assert count_for_replacement(north.ledger, north.store, north.reader, draft) is None
+    (counts,) = (task for task in north.ledger.tasks() if task != old)
+    assert counts.masking is not None
 
 
 def test_a_simulated_task_is_masked_and_does_not_depend_on_earlier_ones(simulation, caplog):

@@ -19,7 +19,7 @@ from soaking import SOAKING, times
 
 FAILED = json.loads(Path(__file__).with_name("failed_histories.json").read_text())
 HISTORIES = times(40, 5000)
-FIRST_IN_CI = 100  # The first forty seeds have too few tasks with noise.
+FIRST_IN_CI = 120  # The first forty seeds have too few tasks with noise.
 
 
 @pytest.mark.soak

@@ -45,5 +45,5 @@ def why_no_exchange(task: Task) -> str:
         return obstacle
     needs = f"{WEIGHTS_PER_ROUND} weights for each round"
     if task.budget:
-        return f"it was created without `scoring.exchange`, which needs {needs}"
+        return f"its model has fewer than {needs}, or it was created without `scoring.exchange`"
     return f"that needs a reward budget or `scoring: {{rule: merit}}` at its creation, and {needs}"

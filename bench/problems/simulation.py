@@ -25,7 +25,6 @@ from fl_chaincode.incentives.standing_rule import CumulativeScores
 from fl_chaincode.records import (
     MASKING,
     RUNNING,
-    ColumnOrder,
     Masking,
     MaskingSpec,
     Merit,
@@ -155,8 +154,10 @@ class _Ledger:
     def records(self, kind: type, _where: object) -> Iterable[Merit | Masking]:
         if kind is Merit:
             return self.totals.of(Merit, self._task.trainers).values()
-        joined = self._examples.items() if kind is not ColumnOrder else ()
-        return [Masking(self._task.id, member, "", count) for member, count in joined]
+        return [Masking(self._task.id, member, "", count) for member, count in self._examples.items()]
+
+    def records_if_known(self, _kind: type, _where: object) -> tuple[()]:
+        return ()  # No member publishes the order of its columns.
 
     def head(self, _task: str) -> SimpleNamespace:
         return SimpleNamespace(status=RUNNING)  # No simulated task ends early.

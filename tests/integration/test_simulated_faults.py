@@ -25,7 +25,7 @@ NEWEST_FOUR, ALL, OLDEST, OLDEST_FOUR = 2, 3, 6, 7
 
 
 def run(*faults, members=THREE, minority=("Org3",), healing_s=2000, training_s=5, restart_s=30, excuse="", **settings):
-    task = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, **settings}
+    task = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, "masking": False, **settings}
     scenario = Scenario(members, list(minority), task, training_s=training_s, healing_s=healing_s, restart_s=restart_s)
     history = History(scenario, faults=[Fault(*fault) for fault in faults]).run()
     assert not history.verdict.findings, history.report()
@@ -321,7 +321,7 @@ def test_a_job_says_once_that_it_waits_for_the_file_of_a_member_that_is_switched
 
 
 def history_of(*faults, members=THREE, minority=(), task=(), **surroundings):
-    settings = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, **dict(task)}
+    settings = {"rounds": 2, "trainers": members, "validators": members, "budget": 600, "masking": False, **dict(task)}
     scenario = Scenario(members, list(minority), settings, **{"healing_s": 100} | surroundings)
     return History(scenario, faults=[Fault(*fault) for fault in faults]).run()
 
@@ -356,7 +356,7 @@ class Restarted(History):
 @pytest.mark.parametrize("deadline", [{}, {"patience_s": 4800}], ids=str)
 @pytest.mark.parametrize(("restarts", "is_included"), [([3600], True), (range(3600, 50_000, 3600), False)])
 def test_a_member_that_restarts_too_gets_the_whole_wait_again_but_not_for_ever(deadline, restarts, is_included):
-    task = {"rounds": 1, "trainers": THREE, "validators": THREE, **deadline}
+    task = {"rounds": 1, "trainers": THREE, "validators": THREE, "masking": False, **deadline}
     history = Restarted(Scenario(THREE, ["Org3"], task, training_s=4500), faults=[])
     history.restarts = restarts
 

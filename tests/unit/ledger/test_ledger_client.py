@@ -185,7 +185,8 @@ def test_every_function_of_the_contract_has_a_method():
         with pytest.raises(LedgerRefused):
             row_of(function).method(ledger)
         assert called.pop() == function
-        assert not called
+        assert called == ["tasks:Read"] * (function == "tasks:Create")  # An existing task keeps its versions.
+        called.clear()
 
 
 def test_a_refusal_carries_the_contracts_code_and_its_remedy(clients):

@@ -15,7 +15,8 @@ A, B, C = EVERYBODY = ("Org1MSP", "Org2MSP", "Org3MSP")
 
 
 def task(rule="merit", **changes):
-    return spec_parser.specification("task", json.dumps(specification() | {"scoring": {"rule": rule}} | changes))
+    fields = {"scoring": {"rule": rule}, "rounds": 3, "budget": 1200} | changes
+    return spec_parser.specification("task", json.dumps(specification() | fields))
 
 
 def settled(included, grades, paid):

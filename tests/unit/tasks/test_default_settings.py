@@ -34,7 +34,7 @@ def test_file_call_and_form_have_the_same_defaults(tmp_path, count, is_masked):
     named = f"id: t\ntrainers: {trainers}\nvalidators: {trainers[:3]}\ndata: schema.yaml\nmasking: {is_masked}\n"
     (tmp_path / "task.yaml").write_text(named)
     call = {"id": "t", "trainers": trainers, "validators": trainers[:3], "data": schema, "masking": is_masked}
-    form = form_of() | {"id": "t", "columns": SCHEMA, "hidden": "16", "groups": "1" if is_masked else ""}
+    form = form_of() | {"id": "t", "columns": SCHEMA, "hidden": "16", "updates": "masked" if is_masked else "plain"}
 
     of_file = settings(read_task_file(tmp_path / "task.yaml"))
 

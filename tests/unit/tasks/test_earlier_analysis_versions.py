@@ -70,6 +70,7 @@ def test_an_error_filter_stops_a_task_before_its_counts(earlier, tmp_path, monke
 
     with pytest.raises(WarningError):
         checked_draft(ledger, CREATOR, read_task_file(file))
+    (tmp_path / "schema.yaml").write_text(SCHEMA.replace("age", "years"))  # Other columns need new counts.
     with pytest.raises(WarningError):
         count_for_replacement(ledger, store, None, read_task_file(file))
 

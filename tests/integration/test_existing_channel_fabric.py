@@ -39,7 +39,9 @@ pytestmark = [
 HERE = Path(__file__).parent
 BANKS = ("Nord", "See", "Berg")
 ROUNDS = 4
-PAGE = Page.read("existing-channel.md").replacing({"0.0.0.0:": "127.0.0.1:"})
+PLAIN = {"rounds=4)": "rounds=4, masking=False)", 'records["y"]))': 'records["y"]), accept="plain-updates")'}
+"""The Keras task is plain, so that there are updates which the insurer must not read."""
+PAGE = Page.read("existing-channel.md").replacing({"0.0.0.0:": "127.0.0.1:"} | PLAIN)
 DOCTOR = "fabric-fl doctor --profile hospital"
 
 

@@ -15,6 +15,7 @@ from pathlib import Path
 from zlib import crc32
 
 import pytest
+from agreeing import AGREE
 from click.testing import CliRunner
 from guides import GUIDES, example_steps
 from pages import Page
@@ -120,7 +121,7 @@ patience_s: 60
 
 @pytest.fixture
 def hospitals(tmp_path, monkeypatch):
-    """A folder in which three hospitals have trained a model on a network of this machine."""
+    """A folder in which three hospitals have trained a masked and a plain task on a network of this machine."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("FABRIC_FL_PROFILE", ".network/org1")
     for name in ("HOME", "XDG_STATE_HOME"):  # `network service` creates folders there.
@@ -140,11 +141,10 @@ def hospitals(tmp_path, monkeypatch):
                 == 0
             )
         assert call("fabric-fl task create sick.yaml").exit_code == 0
-        run = [COMMAND, *["participant", "run", "sick", "--data", "patients.csv", "--holdout", "0.2", "--profile"]]
-        running = [subprocess.Popen([*run, f".network/org{number}"], stderr=subprocess.PIPE) for number in (1, 2, 3)]
-        for process in running:
-            assert process.wait(120) == 0, process.stderr.read()
-            process.stderr.close()
+        train("sick")
+        Path("other.yaml").write_text(TASK.replace("id: sick", "id: readable"))
+        assert call("fabric-fl task create other.yaml --plain").exit_code == 0
+        train("readable", *AGREE)
         for task in ("ends", "waits"):
             others = (
                 TASK.replace("id: sick", f"id: {task}").replace("Org1MSP, ", "") + "min_updates: 1\nmasking: false\n"
@@ -163,6 +163,14 @@ def hospitals(tmp_path, monkeypatch):
         call("fabric-fl network down --wipe")
 
 
+def train(task, *options):
+    run = [COMMAND, "participant", "run", task, "--data", "patients.csv", "--holdout", "0.2", *options, "--profile"]
+    running = [subprocess.Popen([*run, f".network/org{number}"], stderr=subprocess.PIPE) for number in (1, 2, 3)]
+    for process in running:
+        assert process.wait(120) == 0, process.stderr.read()
+        process.stderr.close()
+
+
 def call(command):
     return CliRunner().invoke(main, shlex.split(command)[1:])
 
@@ -171,6 +179,8 @@ def as_here(command):
     """Return a command with the names that files, tasks and organisations have here."""
     words = STANDS_FOR | next(names for begins, names in IN.items() if command.startswith(f"fabric-fl {begins}"))
     words = {"FILE": "patients.csv"} | words
+    if " --without " in command:  # Under masks, none of three members can be left out.
+        words |= dict.fromkeys(("task-1", "TASK", "OLD"), "readable")
     words["NEW"] = f"after-{crc32(command.encode())}"  # no two commands make the same task
     command = command.replace("$ORG", "org1")
     return re.sub(r"(?<=\s)[\w./-]+(?=\s|$)", lambda word: words.get(word[0], word[0]), command)

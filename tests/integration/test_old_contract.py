@@ -1,4 +1,4 @@
-"""On the contract of an old release, jobs get one error, and audits, backups and the upgrade still work."""
+"""A call that the contract of an old release lacks gives one error. Audits, backups and the upgrade still work."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from fabric_fl.learning import describe_mlp
 
 with fl.connect(".network/org1") as me:
     me.register("North")
-    for task in ("done", "open"):
+    for task in ("done", "open", "possible"):
         me.create_task(task, describe_mlp([2, 1]), rounds=2)
     me.train("done", "data.npz")
 """
@@ -60,12 +60,18 @@ def operator(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Company
 def test_only_jobs_and_new_tasks_wait_for_the_upgrade_and_a_service_then_continues(operator, tmp_path):
     folder, log = tmp_path / ".network/org1", tmp_path / "service.log"
     with fl.connect(folder) as me:
+        assert me.train("possible", tmp_path / "data.npz").number == 2  # The ledger's copy gives the status.
+
+    # Without the copy, a job asks the contract for the status, in a form that is too new for it.
+    shutil.rmtree(folder / "coordinator")
+    (folder / "coordinator/ledger.sqlite").mkdir(parents=True)
+    with fl.connect(folder) as me:
         with pytest.raises(ContractTooOldError):
             me.train("open", tmp_path / "data.npz")
         with pytest.raises(ContractTooOldError) as refusal:
             me.create_task("new", describe_mlp([2, 1]), guard=True, masking=False)
         assert "fabric-fl network upgrade" in refusal.value.remedy
-        assert [task.id for task in me.ledger.tasks()] == ["done", "open"]
+        assert [task.id for task in me.ledger.tasks()] == ["done", "open", "possible"]
         assert not [*me.ledger.records(Update, {"task": "open"}), *me.ledger.records(Join, {"task": "open"})]
 
     operator.shell(f"fabric-fl audit done {OWN}; fabric-fl audit export done done.tar {OWN}")

@@ -74,7 +74,7 @@ def objects(app):
 def test_models_checkpoints_and_histories_are_flowers(tmp_path, caplog, written, given, arguments):
     app = classic(tmp_path, **written)
 
-    result = fl.flower.run(given(app), run_config=CONFIG, **arguments)
+    result = fl.flower.run(given(app), run_config=CONFIG, budget=10_000, **arguments)
 
     assert_same(saved(Path.cwd()), expected := flowers(app, 3))
     np.testing.assert_allclose(result.model[0], expected["w"], atol=1e-5)

@@ -275,8 +275,8 @@ STANDINGS = (
     Mutant(
         "who attests late is paid for checking",
         "incentives.settlement",
-        "for checker in evidence.model.attested_by:",
-        "for checker in openings:",
+        "for validator in model.attested_by if",
+        "for validator in openings if",
     ),
     Mutant(
         "those who trained most come first",

@@ -39,7 +39,9 @@ def network():
 @pytest.fixture(scope="module")
 def plain(network):
     stop = {"metric": "auc", "direction": "max", "patience": 5}
-    network["North"].create_task("plain", fl.weights_of(MODEL), rounds=3, metrics=["auc", "dice", "f1"], stop=stop)
+    network["North"].create_task(
+        "plain", fl.weights_of(MODEL), rounds=3, metrics=["auc", "dice", "f1"], stop=stop, masking=False
+    )
     notices = []
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(network["East"]._member, "notify", notices.append)

@@ -31,7 +31,7 @@ def mutate(mutant: Mutant) -> list[str]:
     text = Path(path).read_text()
     assert text.count(mutant.right) == 1, "the rules have changed, and so must the mutant"
     wrong = ModuleType(module.__name__)
-    exec(compile(text.replace(mutant.right, mutant.wrong), path, "exec"), wrong.__dict__)
+    exec(compile(text.replace(mutant.right, mutant.wrong), path, "exec", dont_inherit=True), wrong.__dict__)
     replaced, changed = dict(functions(module, path)), []
     for name, function in functions(wrong, path):
         if plain(replaced[name].__code__) != plain(function.__code__):

@@ -13,7 +13,7 @@ def test_a_model_file_and_an_audit_export_say_what_else_they_hold(tmp_path, capl
     (schema := tmp_path / "schema.yaml").write_text(json.dumps({"columns": columns, "target": "ill"}))
     table = pd.DataFrame({"viral_load": range(60), "ill": ["yes", "no"] * 30})
     with fl.local_network(["North"]) as network, fl.connect(network["North"].profile) as me:
-        me.create_task("study", {"kind": "numpy-mlp", "hidden": 0}, data=str(schema), rounds=1)
+        me.create_task("study", {"kind": "numpy-mlp", "hidden": 0}, data=str(schema), rounds=1, masking=False)
         result = me.train("study", table)
         result.save(tmp_path / "model.npz")
         assert "also has" not in caplog.text

@@ -24,8 +24,7 @@ def run_page(name):
 @pytest.mark.tff
 def test_the_examples_for_tensorflow_federated_run_as_they_are_printed(tmp_path):
     """They run in a separate program, because they start TensorFlow Federated's own executor."""
-    rules = Page.read("tff-rules.md").text.partition("\n## Continue in plain TFF")[0]  # export tests run the rest
-    page = Page.read("tff.md").text + rules
+    page = Page.read("tff.md").text.partition("\n## Continue in plain TFF")[0]  # export tests run the rest
     script = "".join(block.text for block in Page(page).blocks("python"))
     printed = run_program(f"{script}\nimport os, sys\nsys.stdout.flush()\nos._exit(0)", tmp_path)
 

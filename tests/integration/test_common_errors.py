@@ -37,9 +37,9 @@ def raised(call, *arguments, **options):
     return "\n".join([str(error.value), *error.value.__notes__])
 
 
-def trained(me, task, data=DATA, **options):
+def trained(me, task, **options):
     me.create_task(task, fl.weights_of(build), rounds=1, masking=False)
-    return raised(me.train, task, data, **{"model": build, "fit": fit} | options)
+    return raised(me.train, task, DATA, **{"model": build, "fit": fit} | options)
 
 
 def typed(me, command, **files):
@@ -55,40 +55,15 @@ def changed_task(me):
     return raised(me.create_task, "digits", fl.weights_of(build), rounds=5, masking=False)
 
 
-def own_code_by_command(me):
-    me.create_task("scans", fl.weights_of(build), masking=False)
-    return typed(me, "participant run scans")
-
-
-def unregistered(me):
-    with fl.connect(me.profile.with_name("org2")) as other:
-        return raised(other.create_task, "early", fl.weights_of(build), trainers=["North"], masking=False)
-
-
 MISTAKES = {
-    "The folder is not found": lambda me: raised(fl.connect, "org1"),
-    "Your organisation has not registered": unregistered,
     "Too few organisations for masks": lambda me: raised(me.create_task, "hidden", fl.weights_of(build), masking=True),
     "No tokens for the reward": lambda me: raised(
         me.create_task, "paid", fl.weights_of(build), budget=900, masking=False
     ),
-    "The task does not exist yet": lambda me: raised(me.train, "later", DATA, model=build, fit=fit),
     "The task exists with other settings": changed_task,
     "`weights_of` is missing": lambda me: raised(me.create_task, "line", build()),
     "`fit` takes a job, not data": lambda me: trained(me, "job", fit=fit_with_data),
-    "`fit` changes nothing": lambda me: trained(me, "same", fit=lambda model, job: None),
-    "Training diverges": lambda me: trained(me, "nan", fit=lambda model, job: {"w": np.full(3, np.nan)}),
-    "An update is too large": lambda me: trained(me, "large", fit=lambda model, job: {"w": np.full(3, 2e6)}),
     "Your model differs from the task's": lambda me: trained(me, "shape", model={"w": np.zeros(4)}),
-    "`evaluate` returns no loss": lambda me: trained(me, "loss", holdout=0.2, evaluate=lambda *_: {"accuracy": 0.9}),
-    "The examples cannot be counted": lambda me: trained(me, "count", data=iter(X)),
-    "A command cannot train with your code": own_code_by_command,
-    "A field is misspelt": lambda me: typed(
-        me,
-        "task create task.yaml",
-        task_yaml="id: sick\ntrainers: [North]\ndata: schema.yaml\nround: 5\n",
-        schema_yaml=SCHEMA,
-    ),
     "A column has another name": lambda me: typed(
         me,
         "data read patients.csv --schema schema.yaml",

@@ -49,8 +49,7 @@ assert not any(name.startswith("fabric_fl") for name in sys.modules)
 """
 
 PAGE = "".join(
-    (Path(__file__).parents[2] / "docs" / name).read_text()
-    for name in ("audit/verification.md", "reference/tff-rules.md")
+    (Path(__file__).parents[2] / "docs" / name).read_text() for name in ("audit/verification.md", "train/tff.md")
 )
 _, *COMMANDS = re.findall(r"^```sh\n(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 (THEIR_PROGRAM,) = re.findall(r"^```python\n(process = tff\S+fed_avg\(.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)

@@ -9,7 +9,7 @@ from pages import Page, Shell
 from fabric_fl import network
 from fabric_fl.network.consortium import Consortium
 
-PAGE = Page(Page.read("study.md").text + Page.read("study-rules.md").text)
+PAGE = Page.read("study.md")
 START = "fabric-fl network up --engine devnet --orgs 4\n"
 BY_CHANCE = r" \(95%.*|^On your .*"  # the intervals, and the verdict
 

@@ -215,7 +215,7 @@ def test_what_keras_cannot_train_is_refused_with_the_route_that_works(tf, tff, n
 
 def program_of_the_manual(tf, tff, network, model_fn, given):
     """Run the manual's programs for a VariableModel and a ReconstructionModel on other data; return their names."""
-    text = Page.read("tff-rules.md").text.partition("## A VariableModel")[2].partition("\n## ")[0]
+    text = Page.read("tff.md").text.partition("## A VariableModel")[2].partition("\n## ")[0]
     names = {"tf": tf, "tff": tff, "fl": fl, "network": network, "model_fn": model_fn, "data": given}
     names["optimizer"] = tff.learning.optimizers.build_sgdm(0.1, 0.5)
     for block in Page(text.replace("(64,)", f"({FEATURES},)").replace("rounds=2", "**PLAIN")).blocks("python"):
@@ -269,7 +269,7 @@ def test_a_variable_model_and_a_reconstruction_model_get_one_route(tf, tff, netw
         for call in (fl.weights_of, lambda model: network["North"].create_task("t", model)):
             with pytest.raises(FabricFLError, match=f"a {kind} is code") as raised:
                 call(model_fn)
-            assert raised.value.remedy.endswith(f"`fabric-fl docs tff-rules` has a whole program for a {kind}.")
+            assert raised.value.remedy.endswith(f"`fabric-fl docs tff` has a whole program for a {kind}.")
 
 
 def test_tffs_tuple_of_weights_is_still_a_model_of_arrays(tff):

@@ -27,7 +27,7 @@ F, BOUND = 24, 2**31 - 1
 
 
 def tolerance(optimizer):
-    """Return the difference of a weight that tff-rules.md allows. TFF's executor has another build of TensorFlow."""
+    """Return the difference of a weight that tff.md allows. TFF's executor has another build of TensorFlow."""
     return 1e-6 if optimizer in ("sgd", "sgdm") else 1e-5
 
 

@@ -31,7 +31,7 @@ from fl_chaincode.records import Task
 
 pytestmark = [pytest.mark.tff, pytest.mark.usefixtures("tff_executor")]
 
-PAGE = (Path(__file__).parents[2] / "docs/reference/tff-rules.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs/train/tff.md").read_text()
 (PROGRAM,) = re.findall(r"^```python\n(from fabric_fl.learning.models.export.*?)^```$", PAGE, re.MULTILINE | re.DOTALL)
 
 ROUNDS = times(2, 10)

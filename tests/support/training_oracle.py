@@ -6,7 +6,7 @@ are one vector: the first kernel and bias, then the second kernel and bias.
 References:
     McMahan et al. 2017 (FedAvg); Li et al. 2020 (FedProx); Hsu et al. 2019 (FedAvgM); Reddi et al. 2021, Algorithm 2.
     Yin et al. 2018 (median, trimmed mean); Blanchard et al. 2017 (Krum), with the neighbours of codec.md.
-    Karimireddy et al. 2020 (SCAFFOLD), with the differences that docs/reference/models-rules.md states.
+    Karimireddy et al. 2020 (SCAFFOLD), with the differences that docs/train/non-iid.md states.
 """
 
 from __future__ import annotations

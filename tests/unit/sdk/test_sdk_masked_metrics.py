@@ -33,3 +33,13 @@ def test_negative_and_large_metrics_are_published_and_counts_are_not(tmp_path):
         assert "missed" not in str(tested)
         assert "missed" in me.evaluate(result.committed, DATA["North"], evaluate=evaluate, build=FIRST)
         assert (me.best("t").number, me.best("t", metric="gini", direction="max").number) == (3, 3)
+
+
+def test_own_evaluations_have_counts_too_and_keep_the_order_of_the_metrics(tmp_path):
+    with network_in_memory(tmp_path, []) as network:
+        me = network["North"]
+        me.create_task("t", fl.weights_of(FIRST), rounds=1, metrics=["mse", "missed"])
+        result = network.train("t", DATA, holdout=0.2, model=FIRST, fit=fit, evaluate=evaluate)
+
+        assert list(me.evaluate(result.committed)) == ["mse", "missed", "loss"]
+        assert list(me.evaluate(result.committed, DATA["North"])) == ["gini", "mse", "missed", "loss"]

@@ -20,6 +20,7 @@ from fabric_fl.learning.factory import load_npz
 from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.torch.distributed import rank
+from fabric_fl.learning.trainer import runs_own_code
 from fabric_fl.notices import Notice
 from fl_chaincode.records import RUNNING, Task
 from hlf.osutil.atomic_write import PRIVATE, replacing
@@ -27,6 +28,7 @@ from hlf.osutil.atomic_write import PRIVATE, replacing
 logger = logging.getLogger(__name__)
 
 _FOLDER = ".records"  # Tasks have folders beside it, but no task's ID can be this name.
+_DIGEST_BYTES = 32
 
 
 @contextmanager
@@ -45,35 +47,39 @@ def comparing_records(part: Participation, task: Task, stop: threading.Event | N
         _compare(part, task, file, is_settled=not head.unsettled)
         yield
         return
-    # Own code may change its arrays. A table must first be read by the job, which reports what is wrong with it.
-    digest = _digest(part, task) if part.table is None else None
-    has_changed = file.exists() and file.read_bytes() != digest
-    _store(file, digest)
+    # A table must first be read by the job, which reports what is wrong with it.
+    before = _digest(part, task) if part.table is None else None
+    has_changed = file.exists() and before not in _stored(file)
+    _store(file, before)
     try:
         yield
     except Exception:
         if has_changed:  # The job may have been refused for these very records, so it is unknown which have trained.
-            _store(file, None)
+            _store(file)
         raise
-    if part.table is not None:
-        _store(file, _digest(part, task))
+    if part.table is not None or (before and runs_own_code(part.trainer)):
+        _store(file, before, _digest(part, task))  # Own code may have changed the arrays that its user passes again.
 
 
-def _store(file: Path, digest: bytes | None) -> None:
+def _store(file: Path, *digests: bytes | None) -> None:
     with suppress(OSError):  # The job itself explains a disk's fault.
         file.unlink(missing_ok=True)
-        if digest:
+        if content := b"".join(filter(None, digests)):
             file.parent.mkdir(mode=0o700, exist_ok=True)
             with replacing(file, mode=PRIVATE) as new:
-                new.write_bytes(digest)
+                new.write_bytes(content)
+
+
+def _stored(file: Path) -> list[bytes]:
+    content = file.read_bytes()
+    return [content[start : start + _DIGEST_BYTES] for start in range(0, len(content), _DIGEST_BYTES)]
 
 
 def _compare(part: Participation, task: Task, file: Path, *, is_settled: bool) -> None:
     digest = _digest(part, task) if file.exists() else None
-    known = file.read_bytes() if digest else None
-    if known is not None and known == digest:
+    if digest and digest in _stored(file):
         return
-    if known is not None and is_settled:  # Otherwise the job may still have payments to settle.
+    if digest and is_settled:  # Otherwise the job may still have payments to settle.
         raise DataError(
             f"{task.id} has ended, and was trained on other records than these",
             code="FL-DATA-ENDED",

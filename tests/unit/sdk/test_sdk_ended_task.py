@@ -31,7 +31,7 @@ def said():
 def train(tmp_path, said):
     with network_in_memory(tmp_path, said, names=["North"]) as network:
         network["North"].create_task("task", fl.weights_of({"w": np.zeros(2)}), rounds=2, masking=False)
-        yield lambda data: network["North"].train("task", data, model={"w": np.zeros(2)}, fit=fit)
+        yield lambda data, fit=fit: network["North"].train("task", data, model={"w": np.zeros(2)}, fit=fit)
 
 
 def has_warned(said):
@@ -44,6 +44,19 @@ def test_the_same_records_get_the_model_without_a_warning_in_any_order_and_conta
     for same in ((X, Y), (X[ORDER], Y[ORDER]), [X.astype("f4"), Y], (pd.DataFrame(X), pd.Series(Y))):
         assert train(same).digest == first.digest
     assert not has_warned(said)
+
+
+def test_arrays_that_fit_has_changed_in_place_count_as_the_same_records(train, said):
+    def centring(model, job):
+        job.data[0][:] -= job.data[0].mean(axis=0)
+        return fit(model, job)
+
+    first = train(own := (X.copy(), Y), centring)
+
+    assert train(own, centring).digest == train((X, Y), centring).digest == first.digest
+    assert not has_warned(said)
+    with pytest.raises(fl.FabricFLError, match="FL-DATA-ENDED"):
+        train((X, -Y))
 
 
 def test_other_records_are_an_error_that_names_the_result(train):

@@ -26,6 +26,7 @@ OBSTACLES = {
     "`in two steps`": {"sending": "in two steps"},
     "`bits` is 8": {"bits": 8},
     "`median` compares": {"aggregation": {"rule": "median"}},
+    "`heaviest` limits": {"aggregation": {"rule": "none", "heaviest": 3}},
     "an own rule": {"aggregation": damped},
     "`leave-one-out`": {"scoring": {"rule": "leave-one-out"}},
 }
@@ -87,6 +88,13 @@ def test_a_task_does_not_inherit_plainness(jobs):
     assert north.create_task("stored", {"from": "open"}) == stored
     with pytest.raises(fl.FabricFLError, match="`median` compares"):
         north.create_task("never", {"from": "robust"})
+
+
+def test_named_or_inherited_masks_lift_a_named_cap_on_weights(jobs):
+    capped = OBSTACLES["`heaviest` limits"]
+
+    assert jobs.creator.create_task("t", MODEL, masking=True, **capped).masking
+    assert jobs.creator.create_task("further", {"from": "t"}, **capped).masking
 
 
 def test_a_script_that_draws_new_weights_finds_its_plain_task(jobs):

@@ -23,7 +23,7 @@ from typing import Any, get_args
 from bench.line_task import LOOPBACK_ONLY, TASK, Stores, running
 from bench.lines import Line, busy_seconds, relay
 from bench.masking import FLOWER
-from bench.results import ROOT, Result
+from bench.results import DEFAULT_ROW, PLAIN_ROW, ROOT, Result
 from hlf.osutil.polling import retry_on
 
 WEIGHTS = 82_000_000
@@ -34,10 +34,10 @@ _TARGETS = {32: 1.2, 8: 0.6}
 SMALL_WEIGHTS = 2_500_000
 """With these, the rounds of three, five and ten organisations take about half an hour in all."""
 TIMES = 3
-_FLOWER, _DEFAULTS = "Flower", "fabric-fl"
+_FLOWER = "Flower"
 _FLOWER_ON_A_LINE = "Flower, whose server has a member's line"
-_QUICKEST = "fabric-fl with `bits=8`, and all ten validate"
-_USUAL: dict[str, dict[str, Any]] = {_FLOWER: {}, _DEFAULTS: {}, "fabric-fl, trained with Adam": {"optimiser": "adam"}}
+_QUICKEST = "fabric-fl, plain, with `bits=8`, and all ten validate"
+_USUAL: dict[str, dict[str, Any]] = {_FLOWER: {}, DEFAULT_ROW: {"is_scored": True}, PLAIN_ROW: {}}
 _ROWS = {
     3: _USUAL,
     5: _USUAL,
@@ -45,9 +45,9 @@ _ROWS = {
 }
 """The settings of each row, by the number of organisations."""
 _ROW_TARGETS = {
-    (3, _DEFAULTS, "round"): 0.65,
-    (5, _DEFAULTS, "round"): 1.2,
-    (10, _DEFAULTS, "round"): 2.8,
+    (3, DEFAULT_ROW, "round"): 0.65,
+    (5, DEFAULT_ROW, "round"): 1.15,
+    (10, DEFAULT_ROW, "round"): 2.6,
     (10, _QUICKEST, "transfers"): 1.7,
 }
 _MEMORY_IN_MODELS = 70
@@ -76,6 +76,7 @@ def consortia(weights: int = SMALL_WEIGHTS, mbit: float = MBIT, times: int = TIM
     """Measure a round of three, five and ten organisations with their own stores, and divide it by Flower's.
 
     The runs take turns, and each times its second round, because the first includes the start of the jobs.
+    A masked task's second round also carries the score exchange of the first.
     """
     rate, runs = mbit * 1e6 / 8, {(count, row): [] for count, rows in _ROWS.items() for row in rows}
     for turn in range(times):
@@ -132,6 +133,9 @@ def _ends(lines: Sequence[Line], weights: int, rounds: int, **fields: Any) -> li
     with running(lines, weights, rounds=rounds, horizon_rounds=2, **fields) as task:
         ends = [task.wait_for_model(number) for number in range(1, rounds + 1)]
         task.wait_for_jobs()
+        scored = (each.settlement and each.settlement.scorers for each in task.ledger.scores(TASK).rounds)
+        if fields.get("is_scored") and not all(scored):
+            raise RuntimeError("a round has no scores, so the run did less work than it claims")
     return ends
 
 

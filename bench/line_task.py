@@ -17,6 +17,8 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any, Literal
 
+import numpy as np
+
 import fabric_fl as fl
 from bench import real_updates
 from bench.lines import Line, relay
@@ -78,9 +80,9 @@ class LineTask:
 
 @contextmanager
 def running(
-    lines: Sequence[Line], weights: int, stores: Stores = "own stores", optimiser: str = "sgd", **fields: Any
+    lines: Sequence[Line], weights: int, stores: Stores = "own stores", *, is_scored: bool = False, **fields: Any
 ) -> Iterator[LineTask]:
-    """Create a task without scores for one organisation on each line, and start their jobs.
+    """Create a task for one organisation on each line, and start their jobs.
 
     All rounds move the same bytes: every model needs all updates, and every store has the initial model beforehand.
 
@@ -88,7 +90,7 @@ def running(
         lines: The organisations' lines. A bucket is outside, and any other store is behind its owner's line.
         weights: The model's number of weights.
         stores: The kind of all stores.
-        optimiser: The optimiser of the training that the jobs replay: `sgd` or `adam`.
+        is_scored: Whether the task is masked and scored. Otherwise it is plain, and has no scores.
         fields: Further fields of the task.
     """
     numbers = range(1, len(lines) + 1)
@@ -96,9 +98,10 @@ def running(
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="bench-", ignore_cleanup_errors=True)))
         network = stack.enter_context(fl.local_network([f"Org {number}" for number in numbers], directory=folder))
         creator = network["Org 1"]
-        fields = {"k": len(lines), "min_updates": len(lines), "scoring": {"rule": "none"}, "masking": False, **fields}
+        plain = {"k": len(lines), "min_updates": len(lines), "scoring": {"rule": "none"}, "masking": False}
+        fields = ({"scoring": {"rule": "merit"}} if is_scored else plain) | fields
         for number in numbers:
-            real_updates.record(folder / f"org{number}", number, optimiser)
+            real_updates.record(folder / f"org{number}", number)
         creator.create_task(TASK, fl.weights_of(real_updates.initial(folder / "org1", weights)), **fields)
         digest, server = creator.ledger.task(TASK).model.initial, stack.enter_context(serving(folder))
 
@@ -155,16 +158,23 @@ def _own_stores(folder: Path, count: int) -> Iterator[dict[int, int]]:
         yield ports
 
 
+def _evaluate(model: list[np.ndarray], _: object) -> dict[str, float]:
+    """Return a loss that takes no time to compute, as the replayed training does."""
+    return {"loss": float(np.mean(np.square(model[0][:1000])))}
+
+
 def main(folder: str, weights: str) -> None:
     """Take part in the task, and print its notices to stderr."""
     with fl.connect(folder, on_wait=lambda notice: print(f"{Path(folder).name}: {notice}", file=sys.stderr)) as me:
         model = real_updates.initial(Path(folder), int(weights))
+        scoring = {"holdout": list(range(20)), "evaluate": _evaluate} if me.ledger.task(TASK).scoring.exchange else {}
         me.train(
             TASK,
             list(range(100)),
             model=model,
             fit=lambda model, _: real_updates.replay(Path(folder), model),
             accept="plain-updates",
+            **scoring,
         )
 
 

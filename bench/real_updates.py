@@ -16,12 +16,12 @@ _HIDDEN = (1544, 1544)
 _SHARES = 10
 _EPOCHS = 5
 _BATCH = 32
-_RATES = {"sgd": 0.05, "adam": 0.001}
+_RATE = 0.05
 
 
-def record(folder: Path, number: int, optimiser: str) -> None:
+def record(folder: Path, number: int) -> None:
     """Save the initial weights, and the change that an organisation, by its number from 1, makes to them."""
-    before, after = _train(number, optimiser)
+    before, after = _train(number)
     np.save(folder / "initial.npy", before)
     np.save(folder / "change.npy", after - before)
 
@@ -40,7 +40,7 @@ def replay(folder: Path, model: list[np.ndarray]) -> None:
 
 
 @cache
-def _train(number: int, optimiser: str) -> tuple[np.ndarray, np.ndarray]:
+def _train(number: int) -> tuple[np.ndarray, np.ndarray]:
     """Return the flat weights before and after an organisation's training."""
     from sklearn.datasets import load_digits
     from sklearn.neural_network import MLPClassifier
@@ -49,7 +49,7 @@ def _train(number: int, optimiser: str) -> tuple[np.ndarray, np.ndarray]:
     pixels, labels = load_digits(return_X_y=True)
     pixels = (pixels / 16).astype(np.float32)
     network = MLPClassifier(
-        _HIDDEN, solver=optimiser, learning_rate_init=_RATES[optimiser], momentum=0, batch_size=_BATCH, random_state=0
+        _HIDDEN, solver="sgd", learning_rate_init=_RATE, momentum=0, batch_size=_BATCH, random_state=0
     )
 
     def weights() -> np.ndarray:

@@ -1,11 +1,10 @@
 """Measure the peak memory of a job that trains and scores a large model with its own code.
 
-`.venv-libraries/bin/python -m bench.scoring_memory` records it for one round of a model of 1 GB, and needs 8 GB of
-memory and 12 GB of disk. With options, it records nothing. `--members 3 --rounds 3` includes the round in which a
-scorer also compares its own update with the others'.
+`.venv-libraries/bin/python -m bench.scoring_memory` records it for two rounds of a model of 400 MB, and needs 8 GB of
+memory and 12 GB of disk. With options, it records nothing.
 
-The organisations train in separate processes, and the first also scores. Training only adds noise in place, so all
-memory beyond the model and its library is the job's own.
+The organisations train in separate processes. Three of them also score, the fewest for a score exchange.
+Training only adds noise in place, so all memory beyond the model and its library is the job's own.
 """
 
 from __future__ import annotations
@@ -26,9 +25,10 @@ from bench import line_model, results
 from bench.child import Child
 from bench.usage import peak_memory
 
-WEIGHTS = 250_000_000
+WEIGHTS = 100_000_000
 _TASK, _SIDE = "large", 1000
-_TARGET = 4
+_SCORERS = 3
+_TARGET = 3.5
 
 
 class _Code(NamedTuple):
@@ -86,33 +86,35 @@ def _module(weights: int) -> _Code:
 _CODES: dict[str, Callable[[int], _Code]] = {"float32 arrays": _arrays, "bfloat16 in PyTorch": _module}
 
 
-def measure(kind: str, weights: int, rounds: int, members: int) -> list[results.Result]:
-    """Return the peak memory of a trainer and of the scorer, beyond their model and libraries."""
-    names = [f"Org {number}" for number in range(1, members + 1)]
+def measure(kind: str, weights: int, rounds: int, *, is_masked: bool) -> list[results.Result]:
+    """Return the peak memory of a trainer and of a scorer, beyond their model and libraries."""
+    names = [f"Org {number}" for number in range(1, _SCORERS + 2)]
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="fabric-fl-bench-")))
         network = stack.enter_context(fl.local_network(names, directory=folder))
         creator = network[names[0]]
-        settings = {"validators": [names[0]], "min_updates": members, "horizon_rounds": 2, "patience_s": 3600}
-        creator.create_task(_TASK, fl.weights_of(_CODES[kind](weights).model), rounds=rounds, masking=False, **settings)
+        settings = {"validators": names[:_SCORERS], "horizon_rounds": 2, "patience_s": 3600}
+        settings |= {"scoring": {"rule": "merit"}} if is_masked else {"masking": False, "min_updates": len(names)}
+        creator.create_task(_TASK, fl.weights_of(_CODES[kind](weights).model), rounds=rounds, **settings)
         jobs = [stack.enter_context(Child(__spec__.name, "--job")) for _ in names]
         for number, (job, name) in enumerate(zip(jobs, names, strict=True)):
             job.send(profile=os.fspath(network[name].profile), number=number, kind=kind, weights=weights)
-        scorer, *trainers = (job.receive() / (4 * weights) for job in jobs)
+        *scorers, trainer = (job.receive() / (4 * weights) for job in jobs)
         opening = creator.ledger.attestation(_TASK, rounds, creator.msp_id).opening
         if opening is None or not opening.scores:
             raise RuntimeError("the job has given no scores")
+    row = f"scoring memory: {kind}: a {'masked' if is_masked else 'plain'} job that"
     note = f"M is {4 * weights / 1e9:g} GB. The figures are a process's peak memory beyond its model and libraries."
     return [
-        results.Result(f"scoring memory: {kind}: a job that only trains", round(max(trainers), 1), 3, "M", note),
-        results.Result(f"scoring memory: {kind}: a job that trains and scores", round(scorer, 1), _TARGET, "M"),
+        results.Result(f"{row} only trains", round(trainer, 1), 3, "M", note),
+        results.Result(f"{row} trains and scores", round(max(scorers), 1), _TARGET, "M"),
     ]
 
 
 def _take_part(profile: str, number: int, kind: str, weights: int) -> int:
     """Run one organisation's job, and return the bytes by which that has raised the process's peak memory."""
     code = _CODES[kind](weights)
-    scoring = {} if number else {"holdout": code.holdout, "evaluate": code.evaluate, "loss": code.loss}
+    scoring = {} if number >= _SCORERS else {"holdout": code.holdout, "evaluate": code.evaluate, "loss": code.loss}
     with fl.connect(profile) as me:
         before = peak_memory()
         me.train(
@@ -125,14 +127,16 @@ def main() -> None:
     """Measure each kind of model, or run one job of such a measurement."""
     parser = argparse.ArgumentParser(prog="python -m bench.scoring_memory", description=__doc__)
     parser.add_argument("--weights", type=int, default=WEIGHTS, help="the model's weights, a multiple of a million")
-    parser.add_argument("--rounds", type=int, default=1, help="the task's number of rounds")
-    parser.add_argument("--members", type=int, default=2, help="the number of organisations, at least two")
+    parser.add_argument("--rounds", type=int, default=2, help="the task's number of rounds")
     parser.add_argument("--job", action="store_true", help=argparse.SUPPRESS)
     given = parser.parse_args()
     if given.job:
         print(_take_part(**json.loads(input())))
         return
-    measured = [result for kind in _CODES for result in measure(kind, given.weights, given.rounds, given.members)]
+    runs = [(kind, is_masked) for is_masked in (True, False) for kind in _CODES]
+    measured = [
+        each for kind, is_masked in runs for each in measure(kind, given.weights, given.rounds, is_masked=is_masked)
+    ]
     for result in measured:
         print(f"{result.name}: {result.value} {result.unit}")
     if given == parser.parse_args([]):

@@ -78,7 +78,11 @@ def save(file: Path, key: str, record: Mapping[str, Any]) -> None:
 
 def _speed_table(saved: Saved) -> str:
     rows = summary.headline(saved)
-    return markdown_table(("", "beside", "fabric-fl's time ÷ theirs"), [*rows, *slow_lines_rows()]) if rows else ""
+    return (
+        markdown_table(("time ÷ theirs", "beside", "masked and scored", "plain"), [*rows, *slow_lines_rows()])
+        if rows
+        else ""
+    )
 
 
 def blocks(saved: Saved) -> dict[str, str]:
@@ -126,7 +130,7 @@ def write(file: Path) -> str:
         summary.deployments,
         summary.comparison,
         _speed_table,
-        summary.private_targets,
+        summary.beside_secagg,
         summary.targets,
         summary.fabric_beside_devnet,
         summary.over_seeds,

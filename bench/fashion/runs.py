@@ -18,7 +18,7 @@ FIRST_WEIGHTS = "first.npz"
 TOKENS = 100_000
 DEPLOYED_BUILT_IN, DEPLOYED_OWN_CODE = "deployed", "deployed-own-code"
 FLOWER_CLIENTS, FLOWER_RUNTIME, FLARE = "flower-clients", "flower-runtime", "flare"
-SCORED, SECAGG = "masked-scored", "flower-secagg"
+SECAGG = "flower-secagg"
 _FLOWER_PYTHON = "FLOWER_PYTHON"
 _SITES_PYTHONS = {
     DEPLOYED_BUILT_IN: "",
@@ -148,6 +148,8 @@ _FABRIC_FL = Run("fabric-fl", "fabric-fl, built-in training", times=3)
 _TFF = Run("tff", "TensorFlow Federated's simulation", "tff", times=3)
 TARGETS = (
     _FABRIC_FL,
+    Run("plain", "fabric-fl, built-in training, plain updates", fields={"masking": False}, times=3),
+    Run(SECAGG, "Flower's simulation with SecAgg+", SECAGG, times=3),
     Run("flower", "Flower's simulation", "flower", times=3),
     Run("own-code", "fabric-fl, your own `fit`", "own-code", times=3),
     Run("flower-app", "`fabric-fl run` with the same Flower App", "flower-app", times=3),
@@ -156,19 +158,11 @@ TARGETS = (
     Run("flower-pytorch", "Flower's simulation", "flower-pytorch", rounds=PYTORCH_ROUNDS, times=3),
 )
 """The main simulations. They count only if they were measured in turns, at one Git commit."""
-_EXCHANGE = {"masking": True, "scoring": {"rule": "merit", "exchange": 1}}
-PRIVATE = (
-    Run(SCORED, "fabric-fl, built-in training, masked and scored", fields=_EXCHANGE, times=3),
-    Run(SECAGG, "Flower's simulation with SecAgg+", SECAGG, times=3),
-)
-"""The default of a paid task, and Flower's secure aggregation, which neither scores nor verifies."""
 COMPARISON = (
     *TARGETS,
-    *PRIVATE,
     _TFF,
     Run("steps", "bare training steps", "steps", times=3),
     Run("one-process", "fabric-fl, built-in training, without `processes`", has_processes=False),
-    Run("masked", "fabric-fl, built-in training, masked", fields={"masking": {"groups": 1}}),
     Run("keras", "all images in one place", "pooled", times=3),
     *(replace(run, seed=seed, times=1) for seed in SEEDS[1:] for run in (_FABRIC_FL, _TFF)),
 )
@@ -223,4 +217,4 @@ CONVERGENCE = (
     *_algorithms("two-classes", 0.03, scaffold_rate=0.01),
 )
 
-SERIES = {"targets": (*TARGETS, *PRIVATE), "comparison": COMPARISON, "deployed": DEPLOYED, "convergence": CONVERGENCE}
+SERIES = {"targets": TARGETS, "comparison": COMPARISON, "deployed": DEPLOYED, "convergence": CONVERGENCE}

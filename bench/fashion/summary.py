@@ -19,7 +19,6 @@ from bench.fashion.runs import (
     DEPLOYED_OWN_CODE,
     FLARE,
     FLOWER_CLIENTS,
-    SCORED,
     SECAGG,
     SEEDS,
     TARGETS,
@@ -33,11 +32,20 @@ Saved = Mapping[str, Mapping[str, Any]]
 SPLIT_NAMES = {"dirichlet": "uneven shares of all classes", "two-classes": "two classes each"}
 _LAST = 5  # Accuracy varies from round to round, so convergence is judged by the mean of so many.
 _COSTS = ("seconds", "processor_seconds", "megabytes")
-_TIME_TARGETS = {"fabric-fl": 0.6, "fabric": 1.35, "own-code": 0.9, "own-pytorch": 1.05}
-_PRIVATE_TARGETS = {SECAGG: 0.6, "flower": 0.75}
+_TIME_TARGETS = {"fabric-fl": 0.75, "plain": 0.6, "fabric": 1.35, "own-code": 0.9, "own-pytorch": 1.05}
+_SECAGG_TARGET = 0.6
 _ACCURACY_POINTS = 0.5
 _DEPLOYED_PEERS = {FLOWER_CLIENTS: "Flower's quickest clients", FLARE: "NVIDIA FLARE"}
 _SIMULATION = "Flower's simulation"
+_HEADLINE = (
+    ("a job, simulated on devnet", "fabric-fl", "plain", SECAGG),
+    ("the same job", "fabric-fl", "plain", "flower"),
+    ("the same with your own Keras code", "own-code", "", "flower"),
+    ("the same as a Flower App", "flower-app", "", "flower"),
+    ("the same, simulated on Fabric", "fabric", "", "flower"),
+    ("a job with your own PyTorch code", "own-pytorch", "", "flower-pytorch"),
+)
+"""Each row's text, and the names of the default's run, of the plain one and of Flower's."""
 
 
 def compared(saved: Saved) -> dict[str, tuple[Run, Mapping[str, Any]]]:
@@ -61,7 +69,7 @@ def _of_one_commit(saved: Saved) -> Saved:
 def _beside_flower(saved: Saved) -> list[tuple[Run, Mapping[str, Any], Run, Mapping[str, Any]]]:
     """Return each run of fabric-fl among the main simulations with its results, and Flower's run of the same job."""
     runs = [pair for name, pair in compared(saved).items() if name in {run.name for run in TARGETS}]
-    flower = {run.library: (run, record) for run, record in runs if "fabric-fl" not in run.label}
+    flower = {run.library: (run, record) for run, record in runs if run.label == _SIMULATION}
     return [(run, own, *flower[run.library]) for run, own in runs if "fabric-fl" in run.label and run.library in flower]
 
 
@@ -87,35 +95,32 @@ def has_convergence(saved: Saved) -> bool:
     return all(run.key in saved for run in CONVERGENCE if run.split == "dirichlet")
 
 
-def headline(saved: Saved) -> list[tuple[str, str, str]]:
-    """Return the README's rows on whole jobs: the job, the quickest other framework, and the ratio of their times."""
-    rows = [("a masked and scored job, simulated on devnet", peer, f"{ratio:.2f}") for peer, ratio in _private(saved)]
-    if runs := _deployed(saved):
-        seconds = {name: median(run["seconds"]) for name, run in runs.items()}
+def headline(saved: Saved) -> list[tuple[str, str, str, str]]:
+    """Return the README's rows on whole jobs: the job, the other framework, the default's ratio and a plain one."""
+    runs = {name: (run, record["seconds"]) for name, (run, record) in compared(saved).items()}
+
+    def ratio(ours: str, theirs: str) -> str:
+        return f"{runs[ours][1] / runs[theirs][1]:.2f}" if ours in runs else ""
+
+    rows = [
+        (job, runs[theirs][0].label, ratio(ours, theirs), ratio(plain, theirs))
+        for job, ours, plain, theirs in _HEADLINE
+        if ours in runs and theirs in runs
+    ]
+    if seconds := {name: median(run["seconds"]) for name, run in _deployed(saved).items()}:
         quickest = min(_DEPLOYED_PEERS, key=seconds.__getitem__)
-        ratio = seconds[DEPLOYED_OWN_CODE] / seconds[quickest]
-        rows.append(("a job, deployed on Fabric", _DEPLOYED_PEERS[quickest], f"{ratio:.2f}"))
-    ratios = {run.name: ours["seconds"] / theirs["seconds"] for run, ours, _, theirs in _beside_flower(saved)}
-    if (fabric := ratios.pop("fabric", None)) and ratios:
-        rows.append(
-            ("a job, simulated on devnet", _SIMULATION, f"{min(ratios.values()):.2f} to {max(ratios.values()):.2f}")
-        )
-        rows.append(("a job, simulated on Fabric", _SIMULATION, f"{fabric:.2f}"))
+        deployed = seconds[DEPLOYED_OWN_CODE] / seconds[quickest]
+        rows.append(("a job, deployed on Fabric", _DEPLOYED_PEERS[quickest], f"{deployed:.2f}", ""))
     return rows
 
 
-def _private(saved: Saved) -> list[tuple[str, float]]:
-    """Return each of Flower's simulations that is saved, with the time of the masked and scored run divided by its."""
+def beside_secagg(saved: Saved) -> str:
+    """Return a sentence that says whether the default meets its target beside SecAgg+; "" if a run is missing."""
     runs = compared(saved)
-    peers = [runs[name] for name in _PRIVATE_TARGETS if name in runs and SCORED in runs]
-    return [(run.label, runs[SCORED][1]["seconds"] / theirs["seconds"]) for run, theirs in peers]
-
-
-def private_targets(saved: Saved) -> str:
-    """Return a Markdown table that says whether the masked and scored run meets its targets."""
-    limits = {run.label: _PRIVATE_TARGETS[run.name] for run in COMPARISON if run.name in _PRIVATE_TARGETS}
-    rows = [(peer, _judged(f"{time:.2f}", f"≤ {limits[peer]}", time <= limits[peer])) for peer, time in _private(saved)]
-    return markdown_table(("masked and scored, beside", "time ÷ theirs (target)"), rows) if rows else ""
+    if not {"fabric-fl", SECAGG} <= runs.keys():
+        return ""
+    time = runs["fabric-fl"][1]["seconds"] / runs[SECAGG][1]["seconds"]
+    return f"Time ÷ that of Flower's SecAgg+: {_judged(f'{time:.2f}', f'≤ {_SECAGG_TARGET}', time <= _SECAGG_TARGET)}."
 
 
 def _deployed(saved: Saved) -> Saved:

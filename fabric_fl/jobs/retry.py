@@ -7,7 +7,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from fabric_fl.blobs import BlobStoreError, BlobUnavailableError, StoreWaitError
-from fabric_fl.jobs.phase_timer import PhaseTimer
+from fabric_fl.jobs.waiting.phase_timer import PhaseTimer
 from fabric_fl.ledger import FLLedger
 from fabric_fl.notices import Notice, Notify
 from hlf.gateway.errors import CommitError, GatewayError

@@ -16,8 +16,8 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs import workflow
 from fabric_fl.jobs.context import OrganisationContext, Participation, RunOptions
 from fabric_fl.jobs.data_identity import DataIdentity
-from fabric_fl.jobs.phase_timer import PhaseTimer
 from fabric_fl.jobs.preconditions import require_willing
+from fabric_fl.jobs.waiting.phase_timer import PhaseTimer
 from fabric_fl.learning import ModelDescription, Trainer
 from fabric_fl.learning.datasets.sources import Sources
 from fabric_fl.learning.errors import OptionError

@@ -9,7 +9,7 @@ from waiting import wait_for
 
 import fabric_fl as fl
 from fabric_fl.cli.todo import todo
-from fabric_fl.jobs import signs_of_life
+from fabric_fl.jobs.waiting import signs_of_life
 from fabric_fl.learning import describe_mlp
 from fabric_fl.network.doctor.finding import Weakness
 from fabric_fl.network.doctor.idle import idle_tasks_in

@@ -20,7 +20,8 @@ JOB = """
 import os, sys, time
 import numpy as np
 import fabric_fl as fl
-from fabric_fl.jobs import patience, signs_of_life
+from fabric_fl.jobs.waiting import signs_of_life
+from fabric_fl.jobs.waiting import patience
 
 profile, place, seconds, *tasks = sys.argv[1:]
 is_slow, seconds = place == "2", float(seconds)

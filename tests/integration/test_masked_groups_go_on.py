@@ -24,7 +24,8 @@ import sys, time
 from pathlib import Path
 import numpy as np
 import fabric_fl as fl
-from fabric_fl.jobs import patience, signs_of_life
+from fabric_fl.jobs.waiting import signs_of_life
+from fabric_fl.jobs.waiting import patience
 
 profile, gates, seconds = sys.argv[1], Path(sys.argv[2]), float(sys.argv[3])
 patience.SILENCE_S, patience._SILENCE_AGAIN_S, signs_of_life.INTERVAL_S = seconds, seconds / 3, seconds / 18

@@ -59,8 +59,8 @@ def _idle_tasks(ledger: FLLedger, settings: ParticipantFile, seen: set[str]) -> 
 
 def _is_at_work(task: Task, settings: ParticipantFile, organisations: Sequence[str]) -> bool | None:
     from fabric_fl.jobs.lock import is_job_running
-    from fabric_fl.jobs.signs_of_life import watch_for_work
     from fabric_fl.jobs.stores import NamedStores, own_store
+    from fabric_fl.jobs.waiting.signs_of_life import watch_for_work
     from fabric_fl.tasks.taskfields import has_deadline
 
     if has_deadline(task):  # Training gives no signs of life there, so only the own job can be seen.

@@ -29,8 +29,8 @@ from fabric_fl.aggregation import encode
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
-from fabric_fl.jobs import patience, signs_of_life
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
+from fabric_fl.jobs.waiting import patience, signs_of_life
 from fabric_fl.learning import describe_mlp, make_update
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.memory import MemoryLedger

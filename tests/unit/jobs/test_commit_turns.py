@@ -14,9 +14,9 @@ import pytest
 from organisations import ORGANISATIONS, TASK, Consortium, once_committed
 from waiting import wait_for
 
-from fabric_fl.jobs import turns
 from fabric_fl.jobs.events import Wakeups
 from fabric_fl.jobs.roles import validator
+from fabric_fl.jobs.waiting import turns
 from fabric_fl.ledger import FLLedger
 
 LAST = "Org3MSP"

@@ -15,7 +15,7 @@ from waiting import wait_for
 import fabric_fl as fl
 from fabric_fl.cli import main
 from fabric_fl.errors import FabricFLError
-from fabric_fl.jobs import signs_of_life
+from fabric_fl.jobs.waiting import signs_of_life
 from fabric_fl.jobs.watchers import wait_notices
 from fabric_fl.reporting.idle_tasks import idle_task
 from fabric_fl.reporting.nextstep import next_steps

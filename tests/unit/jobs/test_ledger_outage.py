@@ -91,7 +91,7 @@ def test_ledger_outage_does_not_count_towards_the_tasks_patience(consortium, mon
     contracts = {msp_id: Switched(consortium, msp_id) for msp_id in ("Org1MSP", "Org2MSP")}
     clock, skipped = time.monotonic, [0]
     monkeypatch.setattr(transport, "scheduler", Mock(monotonic=lambda: clock() + skipped[0]))
-    monkeypatch.setattr("fabric_fl.jobs.phase_timer.scheduler", transport.scheduler)
+    monkeypatch.setattr("fabric_fl.jobs.waiting.phase_timer.scheduler", transport.scheduler)
 
     def outage_of_two_hours(step, *_):
         if step == "journaled":

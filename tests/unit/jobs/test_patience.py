@@ -14,10 +14,10 @@ from waiting import wait_for
 from fabric_fl.blobs import BlobStore
 from fabric_fl.blobs.notes import note_name
 from fabric_fl.blobs.progress import Progress
-from fabric_fl.jobs import signs_of_life
 from fabric_fl.jobs.failed_attempts import FailedAttempts
-from fabric_fl.jobs.patience import Patience
-from fabric_fl.jobs.signs_of_life import Lookout, SignOfLife, WatchedMember
+from fabric_fl.jobs.waiting import signs_of_life
+from fabric_fl.jobs.waiting.patience import Patience
+from fabric_fl.jobs.waiting.signs_of_life import Lookout, SignOfLife, WatchedMember
 from fabric_fl.learning.seeding import GLOBAL_RNG_LOCK
 from fabric_fl.tasks.taskfields import FIELDS
 

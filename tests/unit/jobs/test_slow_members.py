@@ -15,8 +15,8 @@ from waiting import wait_for
 import fabric_fl as fl
 from fabric_fl.blobs import BlobStore
 from fabric_fl.blobs.upload_queue import UploadQueue
-from fabric_fl.jobs import patience, signs_of_life
 from fabric_fl.jobs.roles import validator
+from fabric_fl.jobs.waiting import patience, signs_of_life
 from fabric_fl.tasks.taskfields import NO_DEADLINE
 
 *QUICK, SLOW = ORGANISATIONS

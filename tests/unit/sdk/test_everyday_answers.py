@@ -10,7 +10,7 @@ from network_in_memory import temporary_network
 from pages import Page
 
 import fabric_fl as fl
-from fabric_fl.jobs.patience import longest_wait_s
+from fabric_fl.jobs.waiting.patience import longest_wait_s
 from fabric_fl.learning import describe_mlp
 
 NAMES = ["North", "South", "East"]

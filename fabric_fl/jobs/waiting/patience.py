@@ -15,10 +15,10 @@ from collections.abc import Callable, Collection
 
 from fabric_fl.blobs import BlobStore
 from fabric_fl.blobs.progress import SLOWEST_BYTES_PER_S
-from fabric_fl.jobs import signs_of_life
-from fabric_fl.jobs.phase_timer import PhaseTimer
-from fabric_fl.jobs.signs_of_life import Lookout
-from fabric_fl.jobs.stored_waits import StoredWaits, Watched
+from fabric_fl.jobs.waiting import signs_of_life
+from fabric_fl.jobs.waiting.phase_timer import PhaseTimer
+from fabric_fl.jobs.waiting.signs_of_life import Lookout
+from fabric_fl.jobs.waiting.stored_waits import StoredWaits, Watched
 from fabric_fl.tasks.taskfields import has_deadline
 from fl_chaincode.records import Task
 from hlf.osutil import scheduler

@@ -14,7 +14,7 @@ from contextlib import suppress
 from fabric_fl.blobs import BlobStore
 from fabric_fl.blobs.notes import NOTE_BYTES, note_name
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.signs_of_life import INTERVAL_S
+from fabric_fl.jobs.waiting.signs_of_life import INTERVAL_S
 from fabric_fl.jobs.watchers.wait_notices import with_names
 from fabric_fl.ledger import LedgerRefused
 from fabric_fl.ledger.display_names import called

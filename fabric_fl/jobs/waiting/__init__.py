@@ -1,0 +1,1 @@
+"""Decide how long a job waits for other organisations, and whose turn it is to act."""

@@ -15,9 +15,9 @@ from waiting import wait_for
 
 import fabric_fl as fl
 from fabric_fl.blobs.notes import note_name
-from fabric_fl.jobs.own_problems.served_check import ServedCheck
 from fabric_fl.jobs.store_access import StoreAccess
 from fabric_fl.jobs.stores import own_store, store_of
+from fabric_fl.jobs.watchers.own_problems.served_check import ServedCheck
 from fabric_fl.network.doctor.stores import _check_upload
 from fabric_fl.testing import Network
 from hlf.ca import CAClient

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from devnet_tasks import three_organisations
 from waiting import wait_for
 
-from fabric_fl.jobs.own_problems import peer_lag
+from fabric_fl.jobs.watchers.own_problems import peer_lag
 
 
 def test_a_job_says_that_its_peer_is_behind_and_then_continues(monkeypatch):

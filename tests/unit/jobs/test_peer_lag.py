@@ -6,8 +6,8 @@ from types import SimpleNamespace
 import pytest
 from waiting import wait_for
 
-from fabric_fl.jobs.own_problems import peer_lag
-from fabric_fl.jobs.own_problems.peer_lag import PeerLag, PeerLagWatch
+from fabric_fl.jobs.watchers.own_problems import peer_lag
+from fabric_fl.jobs.watchers.own_problems.peer_lag import PeerLag, PeerLagWatch
 from hlf.gateway import EvaluateError
 from hlf.profile import ConnectionProfile
 

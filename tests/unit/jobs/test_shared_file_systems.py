@@ -15,9 +15,9 @@ from organisations import patients
 
 import fabric_fl as fl
 from fabric_fl.jobs.lock import is_job_running
-from fabric_fl.jobs.own_problems.exposed_keys import exposed_keys
 from fabric_fl.jobs.roles.outcome import Outcome
 from fabric_fl.jobs.roles.validator import ValidatorRole
+from fabric_fl.jobs.watchers.own_problems.exposed_keys import exposed_keys
 from fabric_fl.learning import describe_mlp
 from fabric_fl.network.directory import Home
 from hlf.profile import ParticipantFile

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from fabric_fl._util.text import capitalised, count_of
 from fabric_fl.jobs.journal import writing
-from fabric_fl.jobs.own_problems.served_check import UNSERVED_REMEDY
+from fabric_fl.jobs.watchers.own_problems.served_check import UNSERVED_REMEDY
 from fabric_fl.reporting.problems import TaskProblem
 from hlf.osutil.json_files import json_object, read_cache, write_json
 

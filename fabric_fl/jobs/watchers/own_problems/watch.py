@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from fabric_fl._util.text import capitalised
 from fabric_fl.aggregation import Tensors
-from fabric_fl.jobs.own_problems.lost_state import LostState
-from fabric_fl.jobs.own_problems.served_check import UNSERVED_REMEDY
-from fabric_fl.jobs.own_problems.shortened_updates import ShortenedUpdates
-from fabric_fl.jobs.own_problems.undelivered import UndeliveredUpdates
+from fabric_fl.jobs.watchers.own_problems.lost_state import LostState
+from fabric_fl.jobs.watchers.own_problems.served_check import UNSERVED_REMEDY
+from fabric_fl.jobs.watchers.own_problems.shortened_updates import ShortenedUpdates
+from fabric_fl.jobs.watchers.own_problems.undelivered import UndeliveredUpdates
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
 from fabric_fl.notices import Notice, Notify

@@ -8,7 +8,7 @@ from mirrored import RecordedLedger
 from served_pages import ServedPages
 from waiting import wait_for
 
-from fabric_fl.cli import coordinator
+from fabric_fl.cli import web as coordinator
 from fabric_fl.errors import FabricFLError
 from fabric_fl.reporting.verdict import RecomputedRound
 from fabric_fl.web.auth.login_client import LoginError, log_in

@@ -16,7 +16,7 @@ from served_pages import ATTRIBUTES, ServedPages
 from unit.web.test_routes_and_roles import APART, QUESTION, TABLES
 from visitors import Visitor
 
-from fabric_fl.cli.coordinator import login
+from fabric_fl.cli.web import login
 from fabric_fl.data import reader
 from fabric_fl.workspace import isolated as apart_module
 from fabric_fl.workspace.folder import Workspace

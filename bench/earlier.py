@@ -15,9 +15,9 @@ from pathlib import Path
 
 import numpy as np
 
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.learning import DataError
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 
 SITES, STUDIES, COLUMNS, DRAWS = 3, 10, 6, 5
 TABLES = "pbc", "cancer", "mgus2", "colon"

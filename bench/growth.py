@@ -23,8 +23,8 @@ from bench.usage import peak_memory
 from fabric_fl.analyses.registry import study_class
 from fabric_fl.data import DataSpec, Table, read_schema, read_table
 from fabric_fl.data.random_rounding import keyed_uniform
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 
 RECORDS, MORE = 100_000, 10
 _COLUMNS = 8

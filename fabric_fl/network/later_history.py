@@ -11,13 +11,13 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from fabric_fl.disclosure.records.history_merge import is_copy_current, merge_erasures
+from fabric_fl.disclosure.records.history_store import FORGOTTEN_FILE, load_past_analysis, stored_records_digest
+from fabric_fl.disclosure.records.populations import overlapping_pairs
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.columns.own_totals import read_totals
 from fabric_fl.learning.datasets import known_records
 from fabric_fl.learning.datasets.holdout import read_dividing_rule, read_held_out_hashes
-from fabric_fl.learning.disclosure.history_merge import is_copy_current, merge_erasures
-from fabric_fl.learning.disclosure.history_store import FORGOTTEN_FILE, load_past_analysis, stored_records_digest
-from fabric_fl.learning.disclosure.populations import overlapping_pairs
 from fabric_fl.learning.privacy.keys import DECLARING_KEY, read_key
 from fabric_fl.network.backup import TABLE_COPIES, is_same_content, names_in
 from hlf.mspdir import make_private

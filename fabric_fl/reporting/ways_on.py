@@ -9,11 +9,11 @@ from functools import cached_property, partial
 from urllib.parse import urlencode
 
 from fabric_fl._util.command_text import command_line
+from fabric_fl.disclosure.sums.consent import consent_command, members_of, plain_senders
+from fabric_fl.disclosure.sums.masked_weights import MaskedTasks, has_masked_relative
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerFormatError
 from fabric_fl.ledger.display_names import all_of, capitalised, joined
-from fabric_fl.ledger.exposure.consent import consent_command, members_of, plain_senders
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, has_masked_relative
 from fabric_fl.ledger.refusals import unfetched_again
 from fabric_fl.ledger.status import TaskStatus
 from fabric_fl.ledger.taskgroup import has_expired, name_of

@@ -7,9 +7,9 @@ import logging
 from functools import partial
 from typing import Any
 
+from fabric_fl.disclosure.records.rules import OwnRules
 from fabric_fl.jobs.privacy_budget import SpentFile
 from fabric_fl.jobs.stores import NamedStores, own_store
-from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.creators import SignedCall, signed_call
 from fabric_fl.ledger.mirror import Mirror

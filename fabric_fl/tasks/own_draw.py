@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import replace
 
+from fabric_fl.disclosure.sums.masked_weights import MaskedTasks, is_compared
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger, LedgerFormatError
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_compared
 from fabric_fl.tasks.resolve import task_of
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.errors import FLError

@@ -10,8 +10,8 @@ import pytest
 from expected_warnings import require_expected_warnings
 
 import fabric_fl as fl
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
 from fabric_fl.learning import describe_mlp
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.workspace.approval_requests import RunInputs, request_approval
 from fabric_fl.workspace.approvals import ON_PAPER, Approvals
 from fabric_fl.workspace.folder import Workspace

@@ -17,8 +17,8 @@ from living import HOSPITALS, SCHEMA, fewest
 from fabric_fl import Participant
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
 from fabric_fl.learning import NumpyTrainer
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.tasks.create import create_task

@@ -12,8 +12,8 @@ from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.data import DataSpec, ReadingOptions
+from fabric_fl.disclosure.records.rules import OwnRules
 from fabric_fl.learning import NumpyTrainer, TrainingTask
-from fabric_fl.learning.disclosure.rules import OwnRules
 
 
 class Organisation:

@@ -18,10 +18,10 @@ from fabric_fl.data.participant_flow import OwnFlow
 from fabric_fl.data.schema import Category, YesNo
 from fabric_fl.data.values import Mask
 from fabric_fl.data.words import heading
-from fabric_fl.learning.disclosure.cohort_difference import CohortDifference
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import PastAnalysis
-from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
+from fabric_fl.disclosure.records.cohort_difference import CohortDifference
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.history_store import PastAnalysis
+from fabric_fl.disclosure.records.record_hashes import Hashes, RecordHashes
 
 
 class SingleRecordSearch:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
 from fabric_fl.jobs.journal import Journal, tasks_with_keys
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
 
 
 def forget_secrets(private: Path) -> None:

@@ -12,8 +12,8 @@ from typing import NamedTuple
 
 from fabric_fl.data.identifiers import is_rounded
 from fabric_fl.data.subject_ids import fingerprint, possible_fingerprints
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import METRICS, TOTALS, TRAINING, stored_patients
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.history_store import METRICS, TOTALS, TRAINING, stored_patients
 from fabric_fl.learning.errors import DataError
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.ledger.display_names import listed

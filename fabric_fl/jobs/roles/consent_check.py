@@ -7,12 +7,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 from fabric_fl._util.waivers import REVEALED_UPDATE, how_to_waive, waived
-from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.watchers.wait_notices import with_names
-from fabric_fl.learning.disclosure.populations import Patients
-from fabric_fl.learning.no_data import NoData
-from fabric_fl.ledger.display_names import all_of
-from fabric_fl.ledger.exposure.consent import (
+from fabric_fl.disclosure.records.populations import Patients
+from fabric_fl.disclosure.sums.consent import (
     consent_command,
     consents,
     has_consented,
@@ -20,9 +16,13 @@ from fabric_fl.ledger.exposure.consent import (
     plain_senders,
     sentences,
 )
-from fabric_fl.ledger.exposure.differencing import ExposedUpdate, ExposureError
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_analysis, is_compared
-from fabric_fl.ledger.exposure.populations import population_in
+from fabric_fl.disclosure.sums.differencing import ExposedUpdate, ExposureError
+from fabric_fl.disclosure.sums.masked_weights import MaskedTasks, is_analysis, is_compared
+from fabric_fl.disclosure.sums.populations import population_in
+from fabric_fl.jobs.context import JobContext
+from fabric_fl.jobs.watchers.wait_notices import with_names
+from fabric_fl.learning.no_data import NoData
+from fabric_fl.ledger.display_names import all_of
 from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.ledger.sent_updates import has_update
 from fabric_fl.notices import Notice, warn

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
+from fabric_fl.disclosure.records.repeated_records import RepeatedRecords
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.consent_check import ConsentCheck
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
-from fabric_fl.learning.disclosure.repeated_records import RepeatedRecords
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.notices import Notice

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from fabric_fl.aggregation import ModelBlob
+from fabric_fl.disclosure.records.example_filter import ExampleFilter
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.roles.consent_check import ConsentCheck
 from fabric_fl.jobs.roles.copy_check import CopyCheck
 from fabric_fl.jobs.roles.repetition_check import RepetitionCheck
 from fabric_fl.learning import DataError, ModelError
-from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.learning.trainer_checks import (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import logging
 
+from fabric_fl.disclosure.sums.masked_weights import MaskedTasks, is_analysis
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_analysis
 
 logger = logging.getLogger(__name__)
 

@@ -19,15 +19,15 @@ from fabric_fl.data import DataSpec, Schema, TableError
 from fabric_fl.data.counts import Counts, count, count_rounded, join, split, width
 from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.words import heading
-from fabric_fl.learning.disclosure.history_store import AnalysisHistory
-from fabric_fl.learning.disclosure.populations import patients_of
+from fabric_fl.disclosure.records.history_store import AnalysisHistory
+from fabric_fl.disclosure.records.populations import patients_of
+from fabric_fl.disclosure.sums.populations import uncounted_in
 from fabric_fl.learning.errors import DataError, ModelError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.privacy.keys import own_key
 from fabric_fl.learning.registry import KINDS
 from fabric_fl.learning.tabular.local_table import OwnTable, needs_log_error
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult, abilities
-from fabric_fl.ledger.exposure.populations import uncounted_in
 from fabric_fl.ledger.taskgroup import COUNTS, counts_id
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import read_json, write_json

@@ -12,9 +12,9 @@ from dataclasses import replace
 from fabric_fl.data import DataSpec, Schema
 from fabric_fl.data.counts import Counts, width
 from fabric_fl.data.schema import Column, Number
+from fabric_fl.disclosure.sums.masked_weights import MaskedTasks, is_analysis
+from fabric_fl.disclosure.sums.populations import may_share_people, shared_columns
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks, is_analysis
-from fabric_fl.ledger.exposure.populations import may_share_people, shared_columns
 from fabric_fl.ledger.taskgroup import counted_task
 from fabric_fl.reporting.model_quality import terms_of
 from fl_chaincode.records import MASKING, MaskingSpec, Task

@@ -14,9 +14,9 @@ from fabric_fl.data.formats.parquet import parquet_layout
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.reader import examine, read_table
 from fabric_fl.data.schema import Category, Group, Level, Number, Schema, YesNo
+from fabric_fl.disclosure.records.history_store import AnalysisHistory, PastAnalysis
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.jobs.cleanup.table_copies import forget_patient
-from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.tabular.local_table import OwnTable
 from fabric_fl.ledger.memory import MemoryLedger
 

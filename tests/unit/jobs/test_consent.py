@@ -5,7 +5,7 @@ import pytest
 from separate_jobs import NAMES, averaged, separate_jobs, table
 from waiting import wait_for
 
-from fabric_fl.ledger.exposure.differencing import ExposureError
+from fabric_fl.disclosure.sums.differencing import ExposureError
 from fl_chaincode.records import Consent, Masking
 
 THREE, WEST = NAMES[:3], "Org4MSP"

@@ -13,9 +13,9 @@ from soaking import times
 from specifications import specification
 
 from fabric_fl.data.subject_ids import fingerprint
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.rules import OwnRules
 from fabric_fl.learning import DataError
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.rules import OwnRules
 
 SCHEMA = """
 columns:

@@ -7,8 +7,8 @@ from hospitals import Hospitals, at_each
 from logged import warning_texts
 from ownstudies import Organisation
 
+from fabric_fl.disclosure.records.rules import OwnRules
 from fabric_fl.learning import DataError
-from fabric_fl.learning.disclosure.rules import OwnRules
 
 SCHEMA = """
 columns:

@@ -7,8 +7,8 @@ from logged import warning_texts
 from ownstudies import Organisation
 
 from fabric_fl.data import DataSpec
+from fabric_fl.disclosure.records.example_filter import ExampleFilter
 from fabric_fl.learning import NumpyTrainer, TrainingTask, describe_mlp
-from fabric_fl.learning.disclosure.example_filter import ExampleFilter
 
 SCHEMA = """
 columns:

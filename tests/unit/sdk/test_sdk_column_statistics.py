@@ -14,12 +14,12 @@ from network_in_memory import NAMES, network_in_memory
 
 import fabric_fl as fl
 from fabric_fl.analyses import encoding
+from fabric_fl.disclosure.records.rules import OwnRules
 from fabric_fl.jobs.approval_policy import ApprovalPolicy
 from fabric_fl.learning import DataError
 from fabric_fl.learning.columns.own_totals import OwnTotals
 from fabric_fl.learning.columns.plan import WIDTH
 from fabric_fl.learning.columns.values import FRACTION_BITS, Columns, exact_totals
-from fabric_fl.learning.disclosure.rules import OwnRules
 from fabric_fl.workspace.approval_requests import RunInputs, request_approval
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing, Approvals
 from fabric_fl.workspace.folder import Workspace

@@ -9,10 +9,10 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from fabric_fl.blobs import BlobStore
+from fabric_fl.disclosure.sums.masked_weights import MaskedTasks
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
 from fabric_fl.ledger.client import LONGEST_ID, with_newest_versions
 from fabric_fl.ledger.display_names import all_of, listed, named
-from fabric_fl.ledger.exposure.masked_weights import MaskedTasks
 from fabric_fl.ledger.taskgroup import Question, benefit_id
 from fabric_fl.reporting.best_model import number_to_use
 from fabric_fl.tasks.tabular.benefit.task import allows_benefit, benefit_spec, evaluated_model, initial_model

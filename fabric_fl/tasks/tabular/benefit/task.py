@@ -18,9 +18,9 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.data import DataSpec, Table
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.populations import Patients
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.populations import Patients
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import KINDS, kind_of

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable
 
 from fabric_fl._util.command_text import command_line
+from fabric_fl.disclosure.sums.differencing import ExposedUpdate
 from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.display_names import joined
-from fabric_fl.ledger.exposure.differencing import ExposedUpdate
 from fabric_fl.ledger.sent_updates import has_update
 from fl_chaincode.records import Consent, Join, Task
 from fl_chaincode.training.consents import AFTER_LEAVING, THIS_TASK

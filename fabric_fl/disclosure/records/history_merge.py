@@ -12,14 +12,14 @@ from pathlib import Path
 
 import numpy as np
 
-from fabric_fl.learning.disclosure.history_store import (
+from fabric_fl.disclosure.records.history_store import (
     PastAnalysis,
     load_past_analysis,
     load_table,
     save_past_analysis,
     with_records_randomised,
 )
-from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHasher
+from fabric_fl.disclosure.records.record_hashes import Hashes, RecordHasher
 from fabric_fl.learning.errors import DataError
 
 

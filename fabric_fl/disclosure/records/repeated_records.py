@@ -13,10 +13,10 @@ from pathlib import Path
 import numpy as np
 
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT
-from fabric_fl.learning.disclosure.cohort_difference import RecordChoice
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import TRAINING, PastAnalysis, task_of_file
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.disclosure.records.cohort_difference import RecordChoice
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.history_store import TRAINING, PastAnalysis, task_of_file
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 
 _COUNT = "<count>"

@@ -15,7 +15,7 @@ import numpy.typing as npt
 
 from fabric_fl._util.text import count_of, in_words
 from fabric_fl.data.values import Mask
-from fabric_fl.learning.disclosure.record_hashes import DIGEST, Hashes, RecordHashes, make_unique
+from fabric_fl.disclosure.records.record_hashes import DIGEST, Hashes, RecordHashes, make_unique
 
 
 @dataclass(frozen=True)

@@ -10,7 +10,7 @@ from itertools import combinations
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
+from fabric_fl.disclosure.records.record_hashes import Hashes, RecordHashes
 
 _MIN_UNIQUE_FRACTION = 0.3  # Columns identify people if this fraction of the records is unique in them.
 _MIN_MATCH_FRACTION = 0.5  # Two tables hold the same people if this fraction of those records is in the earlier one.

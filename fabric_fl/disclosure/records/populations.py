@@ -20,9 +20,9 @@ from fabric_fl.data.clarifications import SAME_PATIENTS, Question
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.data.words import heading
-from fabric_fl.learning.disclosure.cohort_match import PatientNumbers, Verdict, compare_columns, compare_numbers
-from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
+from fabric_fl.disclosure.records.cohort_match import PatientNumbers, Verdict, compare_columns, compare_numbers
+from fabric_fl.disclosure.records.history_store import AnalysisHistory, PastAnalysis
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.learning.errors import DataError
 from hlf.osutil.json_files import read_json, write_json
 

@@ -17,10 +17,10 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.data.values import Mask
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.history_store import METRICS
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
-from fabric_fl.learning.disclosure.rules import OwnRules
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.history_store import METRICS
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
+from fabric_fl.disclosure.records.rules import OwnRules
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 

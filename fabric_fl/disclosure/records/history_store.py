@@ -20,9 +20,9 @@ from fabric_fl.data import DataSpec, Table
 from fabric_fl.data.participant_flow import OwnFlow
 from fabric_fl.data.population import Population
 from fabric_fl.data.values import Mask, missing_in
+from fabric_fl.disclosure.records.cohort_match import PatientNumbers
+from fabric_fl.disclosure.records.record_hashes import RecordHasher, RecordHashes
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.disclosure.cohort_match import PatientNumbers
-from fabric_fl.learning.disclosure.record_hashes import RecordHasher, RecordHashes
 from fabric_fl.learning.errors import DataError
 from fl_device.npz import LOADING
 from hlf.osutil.atomic_write import PRIVATE, write_atomically

@@ -26,9 +26,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import Self
 
-from fabric_fl.ledger.client import FLLedger
-from fabric_fl.ledger.exposure.consent import is_covered, plain_senders
-from fabric_fl.ledger.exposure.differencing import (
+from fabric_fl.disclosure.sums.consent import is_covered, plain_senders
+from fabric_fl.disclosure.sums.differencing import (
     MASKED_HINT,
     ExposedUpdate,
     Weights,
@@ -41,8 +40,9 @@ from fabric_fl.ledger.exposure.differencing import (
     same_data,
     unopened_tasks,
 )
-from fabric_fl.ledger.exposure.populations import may_share_people
-from fabric_fl.ledger.exposure.table_versions import TableVersions, is_similar
+from fabric_fl.disclosure.sums.populations import may_share_people
+from fabric_fl.disclosure.sums.table_versions import TableVersions, is_similar
+from fabric_fl.ledger.client import FLLedger
 from fabric_fl.ledger.group_plans import intact_groups, next_groups
 from fabric_fl.ledger.newer_tasks import require_understood
 from fl_chaincode.records import MASKING, Masking, MaskingSpec, Model, Task

@@ -22,11 +22,11 @@ from fabric_fl._util.text import in_words
 from fabric_fl.data import Table
 from fabric_fl.data.participant_flow import OwnFlow
 from fabric_fl.data.values import Mask
-from fabric_fl.learning.disclosure.cohort_difference import CohortDifference, RecordChoice, exclusion, random_sort_keys
-from fabric_fl.learning.disclosure.cohort_match import Verdict
-from fabric_fl.learning.disclosure.history_store import AnalysisHistory, PastAnalysis
-from fabric_fl.learning.disclosure.populations import Patients
-from fabric_fl.learning.disclosure.record_hashes import Hashes, RecordHashes
+from fabric_fl.disclosure.records.cohort_difference import CohortDifference, RecordChoice, exclusion, random_sort_keys
+from fabric_fl.disclosure.records.cohort_match import Verdict
+from fabric_fl.disclosure.records.history_store import AnalysisHistory, PastAnalysis
+from fabric_fl.disclosure.records.populations import Patients
+from fabric_fl.disclosure.records.record_hashes import Hashes, RecordHashes
 from fabric_fl.learning.errors import DataError
 
 _MAX_EXCLUSION_STEPS = 50

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from fabric_fl.ledger.exposure.differencing import ExposedUpdate, Weights
+from fabric_fl.disclosure.sums.differencing import ExposedUpdate, Weights
 from fl_chaincode.records import Masking, Task
 from fl_chaincode.training.mask_groups import MIN_GROUP_SIZE
 

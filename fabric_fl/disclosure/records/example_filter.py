@@ -16,10 +16,10 @@ from typing import Protocol, Self
 from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.data.values import Mask
+from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
+from fabric_fl.disclosure.records.populations import Patients, patients_of
+from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.disclosure.differencing_guard import DifferencingGuard
-from fabric_fl.learning.disclosure.populations import Patients, patients_of
-from fabric_fl.learning.disclosure.record_hashes import RecordHashes
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.notices import warn
 

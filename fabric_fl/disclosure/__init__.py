@@ -1,0 +1,1 @@
+"""Keep the difference of two results from revealing a record (`records`) or a member's update (`sums`)."""

@@ -21,14 +21,14 @@ from fabric_fl.data import DataSpec, Table
 from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
 from fabric_fl.disclosure.records.populations import Patients
 from fabric_fl.disclosure.records.record_hashes import RecordHashes
+from fabric_fl.jobs.tabular.comparison.holdout_predictions import HoldoutPredictions
+from fabric_fl.jobs.tabular.comparison.paired_test import Differences
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.models.description import ModelDescription
 from fabric_fl.learning.registry import KINDS, kind_of
 from fabric_fl.learning.trainer import TrainingTask
 from fabric_fl.ledger.taskgroup import BENEFIT, benefit_id, question_name
 from fabric_fl.notices import apply_filters, coded
-from fabric_fl.tasks.tabular.benefit.holdout_predictions import HoldoutPredictions
-from fabric_fl.tasks.tabular.benefit.paired_test import Differences
 from fl_chaincode.records import Task
 from hlf.osutil.json_files import read_json, write_json
 

@@ -10,6 +10,10 @@ from typing import cast
 
 from fabric_fl.jobs.context import Participation
 from fabric_fl.jobs.journal import JournalError, make_folder
+from fabric_fl.jobs.tabular.comparison.holdout_predictions import HoldoutPredictions
+from fabric_fl.jobs.tabular.comparison.local_baseline import train_local_baseline
+from fabric_fl.jobs.tabular.comparison.metric_comparison import GROUPS, MetricComparison
+from fabric_fl.jobs.tabular.comparison.table_comparison import Comparison, compare_predictions
 from fabric_fl.learning import DataError, TrainingTask
 from fabric_fl.learning.local_training import AsInTask, train_local_model
 from fabric_fl.learning.own_code.fit_trainer import FitTrainer
@@ -17,10 +21,6 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.learning.trainer import abilities
 from fabric_fl.notices import warn
 from fabric_fl.reporting.history import stored_models
-from fabric_fl.tasks.tabular.benefit.comparison import Comparison, compare_predictions
-from fabric_fl.tasks.tabular.benefit.holdout_predictions import HoldoutPredictions
-from fabric_fl.tasks.tabular.benefit.local_baseline import train_local_baseline
-from fabric_fl.tasks.tabular.benefit.metric_comparison import GROUPS, MetricComparison
 from fl_chaincode.records import Task
 
 logger = logging.getLogger(__name__)

@@ -17,8 +17,8 @@ from typing import Self
 
 import numpy as np
 
+from fabric_fl.jobs.tabular.comparison.paired_test import LUCK, MIN_PEOPLE, ROUNDING, Verdict
 from fabric_fl.learning.tabular.distributions import quantile
-from fabric_fl.tasks.tabular.benefit.paired_test import LUCK, MIN_PEOPLE, ROUNDING, Verdict
 
 GROUPS = 20
 """The number of groups. `evaluate` is called once more than that for each model."""

@@ -13,14 +13,14 @@ from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec
 from fabric_fl.data.subject_ids import id_header_rank
 from fabric_fl.data.values import Mask
+from fabric_fl.jobs.tabular.comparison.local_baseline import Ridge
+from fabric_fl.jobs.tabular.comparison.paired_test import Differences
 from fabric_fl.learning.datasets.convert import Array
 from fabric_fl.learning.errors import DataError
 from fabric_fl.learning.metrics import targets_of, to_probabilities
 from fabric_fl.learning.tabular.local_table import OwnTable
 from fabric_fl.learning.trainer import Trainer, TrainingTask, abilities
 from fabric_fl.learning.trainer_checks import validate_predictions
-from fabric_fl.tasks.tabular.benefit.local_baseline import Ridge
-from fabric_fl.tasks.tabular.benefit.paired_test import Differences
 
 Float64 = npt.NDArray[np.float64]
 

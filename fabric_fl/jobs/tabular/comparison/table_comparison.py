@@ -18,12 +18,12 @@ import numpy as np
 from fabric_fl.aggregation import ModelBlob
 from fabric_fl.data import DataSpec
 from fabric_fl.data.values import Mask
+from fabric_fl.jobs.tabular.comparison.holdout_predictions import HALF, Float64, HoldoutPredictions
+from fabric_fl.jobs.tabular.comparison.local_baseline import Ridge
+from fabric_fl.jobs.tabular.comparison.paired_test import Differences
 from fabric_fl.learning.metrics import measure
 from fabric_fl.learning.trainer import Trainer, TrainingTask
 from fabric_fl.notices import warn
-from fabric_fl.tasks.tabular.benefit.holdout_predictions import HALF, Float64, HoldoutPredictions
-from fabric_fl.tasks.tabular.benefit.local_baseline import Ridge
-from fabric_fl.tasks.tabular.benefit.paired_test import Differences
 from hlf.osutil.json_files import json_object, read_cache, write_json
 
 logger = logging.getLogger(__name__)

@@ -26,7 +26,7 @@ from fabric_fl.analyses.presentation import Context, Headline
 from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.data import DataSpec, Schema, SchemaError, Table
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.counts import count_rounded
 from fabric_fl.data.random_rounding import keyed_uniform
 from fabric_fl.data.schemafile import schema_of
@@ -202,7 +202,7 @@ def coverage(question: QuestionKind, runs: int) -> tuple[int, int]:
 def headline(question: QuestionKind, effect: float, seed: int) -> Headline:
     """Simulate one analysis with the true effect size `effect`, and return the main conclusion that users are shown."""
     study, report = simulate_analysis(question.model, effect, seed)
-    terms = replace(study.terms, plan=Plan("?", about=question.model.about, predicts=question.predicts))
+    terms = replace(study.terms, plan=AnalysisPlan("?", about=question.model.about, predicts=question.predicts))
     analysis = analysis_of(study.kind, study.architecture, terms)
     assert analysis is not None
     return analysis.answer(report, Context())
@@ -216,7 +216,7 @@ def simulate_analysis(model: Model, effect: float, seed: int) -> tuple[Study, Re
     chances = [keyed_uniform(random.bytes(16)) for _ in tables]
     own = [count_rounded(table, chance) for table, chance in zip(tables, chances, strict=True)]
     counts = {name: tuple(map(sum, zip(*(each[name] for each in own), strict=True))) for name in own[0]}
-    terms = replace(DataSpec(tables[0].schema, counts, "question-data-2"), plan=Plan("?", about=model.about))
+    terms = replace(DataSpec(tables[0].schema, counts, "question-data-2"), plan=AnalysisPlan("?", about=model.about))
     study = new_study(model.kind, {"organisations": len(tables), **model.options}, terms)
     parts = [(study.at_home(table, chance), study.usable(table)) for table, chance in zip(tables, chances, strict=True)]
     committed = None

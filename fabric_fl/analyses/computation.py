@@ -16,7 +16,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.options import Options
 from fabric_fl.analyses.regression.design_matrix import Term, initial_count
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.participant_flow import Flow, OwnFlow
 from fabric_fl.data.random_rounding import KeyedUniform
 from fabric_fl.data.schema import YesNo, canonical
@@ -295,7 +295,7 @@ def impossible_levels(terms: DataSpec) -> dict[str, list[int]]:
     Raises:
         StudyError: The schema lacks such a column or level, or nobody would be left to compare.
     """
-    plan, known, codes = terms.plan or Plan(""), {each.name: each.answers for each in terms.schema.features}, {}
+    plan, known, codes = terms.plan or AnalysisPlan(""), {each.name: each.answers for each in terms.schema.features}, {}
     for name, levels in plan.impossible.items():
         answers = known.get(name, ())
         if name == plan.about or not set(levels) < set(answers):

@@ -40,7 +40,7 @@ class Time:
 
 
 @dataclass(frozen=True)
-class Group:
+class LevelOutcome:
     """The outcome if everyone had one level or value of a column.
 
     Attributes:
@@ -69,7 +69,7 @@ class Comparison:
         time: For a time to event, the time horizon at which the risks are compared.
     """
 
-    groups: tuple[Group, ...]
+    groups: tuple[LevelOutcome, ...]
     people: int
     difference: Estimate | None = None
     ratio: Estimate | None = None

@@ -14,8 +14,8 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.kinds.data_checks import contradictions, require_acceptable
 from fabric_fl.analyses.kinds.sentences import with_level
 from fabric_fl.analyses.report import Report
-from fabric_fl.data.analysis_plan import Plan
-from fabric_fl.data.clarifications import Question
+from fabric_fl.data.analysis_plan import AnalysisPlan
+from fabric_fl.data.clarifications import Clarification
 from fabric_fl.data.errors import OpenQuestionError
 from fabric_fl.data.labels import as_words
 from fabric_fl.data.spec import DataSpec
@@ -140,9 +140,9 @@ class Analysis(ABC):
         return cls.computed_by(None)(kind, fields, terms)
 
     @cached_property
-    def plan(self) -> Plan:
+    def plan(self) -> AnalysisPlan:
         """Return the task's plan; an empty one if it has none."""
-        return self.terms.plan or Plan("")
+        return self.terms.plan or AnalysisPlan("")
 
     @cached_property
     def outcome(self) -> str:
@@ -187,7 +187,7 @@ class Analysis(ABC):
         """Return what the combined totals reveal about a single organisation, as clauses without a full stop."""
         return ()
 
-    def questions(self) -> Iterable[Question]:
+    def questions(self) -> Iterable[Clarification]:
         """Return the study-design questions that the analyst answers in the plan before the task is created."""
         return ()
 
@@ -199,7 +199,7 @@ class Analysis(ABC):
         """
         return
 
-    def table_questions(self, table: Table) -> Iterable[Question]:
+    def table_questions(self, table: Table) -> Iterable[Clarification]:
         """Return the questions that an organisation must answer about its own table before it takes part.
 
         `ReadingOptions.answers` has the answers.

@@ -11,7 +11,7 @@ import click
 
 from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.files import output_argument
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.printed_commands import home_or_profile, runnable
 
@@ -23,7 +23,7 @@ _MAJORITY = "administrators of a majority of the members"
 _ORDERING_MAJORITY = "administrators of a majority of the organisations that run orderers"
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def channel() -> None:
     """Propose changes to the channel. Each command writes a FILE that the members' administrators sign.
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import click
 
 from fabric_fl.cli import consortium_members
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.membership_warnings import warn_of_lost_majority
 from fabric_fl.cli.support.names import with_names
 from fabric_fl.cli.support.output import Output, with_output
@@ -20,7 +20,7 @@ _BY_VOTES = tuple(kind for kind in MOTIONS if kind not in ON_THE_CHANNEL)
 
 
 @click.group(
-    cls=Group,
+    cls=CommandGroup,
     headings={
         "Members": ("show", "agree", "dismiss", "decline", "leave", "follow"),
         "Motions": ("motions", "vote", "retract"),

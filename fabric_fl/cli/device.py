@@ -8,12 +8,12 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import with_profile
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def device() -> None:
     """Train on many devices as one organisation."""
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -20,7 +20,7 @@ _COLUMNS = ("SELLER", "OFFER", "TOKENS", "PRICE", "CURRENCY", "STATUS", "BUYER",
 _STATUSES = ("open", "taken", "settled", "withdrawn", "cancelled")
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def market() -> None:
     """Sell and buy tokens for money, and show past trades."""
 

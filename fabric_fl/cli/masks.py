@@ -9,13 +9,13 @@ from pathlib import Path
 import click
 
 from fabric_fl.cli.support import terminal
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.ledger.display_names import called, organisations
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def masks() -> None:
     """Check the masks of a masked task."""
 

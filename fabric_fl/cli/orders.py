@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _COLUMNS = ("BUYER", "ORDER", "PROVIDER", "SERVICE", "QUANTITY", "TOKENS", "STATUS", "ENDED BY", "JOB")
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def orders() -> None:
     """Order compute and pay for it."""
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -16,7 +16,7 @@ from fabric_fl.ledger.display_names import called
 _COLUMNS = ("PROVIDER", "VERSION", "SERVICE", "TOKENS", "DESCRIPTION")
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def prices() -> None:
     """Publish and show what compute costs."""
 

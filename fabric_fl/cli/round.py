@@ -15,7 +15,7 @@ import click
 
 from fabric_fl.aggregation.millionths import NUM_EXAMPLES, examples_in, is_capped, metric_values
 from fabric_fl.cli.support import terminal
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.names import echo, with_names
 from fabric_fl.cli.support.output import Output, with_decimals, with_output
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 _COLUMNS = ("ROUND", "MODEL", "STATUS", "SELECTED", "SUBMITTED", "REVEALED", "QUORUM", "DIGEST", "METRICS")
 
 
-@click.group(name="round", cls=Group)
+@click.group(name="round", cls=CommandGroup)
 def round_() -> None:
     """List and watch a task's rounds."""
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.payment import wallet_of, with_request_id
 from fabric_fl.cli.support.session import open_session, with_profile
@@ -37,7 +37,7 @@ def balances(profile: Path, out: Output) -> None:
     )
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def tokens() -> None:
     """Issue and transfer tokens, and allow others to spend them.
 

@@ -21,7 +21,7 @@ import click
 
 from fabric_fl.cli.support import terminal
 from fabric_fl.cli.support.ending import exit_before_threads
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 from fabric_fl.cli.support.output import Output, with_output
 from fabric_fl.cli.support.session import open_session, with_profile
 from fabric_fl.errors import FabricFLError
@@ -43,7 +43,7 @@ _UNIT_FAILED = "FL-COORDINATOR-UNIT"
 _EXTRA = ("fastapi", "itsdangerous", "jinja2", "prometheus_client")
 
 
-@click.group(cls=Group)
+@click.group(cls=CommandGroup)
 def web() -> None:
     """Run the web interface: questions, results, approvals, members and payments."""
 

@@ -23,7 +23,7 @@ DESIGN = (FIRST_DAY, BEFORE_RANDOMISATION, COMPETING_EVENTS, SAME_LENGTH)
 
 
 @dataclass(frozen=True)
-class Plan:
+class AnalysisPlan:
     """The analysis plan of a task: the research question and how to answer it, which the organisations approve.
 
     Attributes:
@@ -78,7 +78,7 @@ class Plan:
         return {name: value for name, value in fields.items() if value}
 
 
-def plan_of(place: Field) -> Plan:
+def plan_of(place: Field) -> AnalysisPlan:
     """Parse an analysis plan from a field of a YAML or JSON document.
 
     Raises:
@@ -92,7 +92,7 @@ def plan_of(place: Field) -> Plan:
     until = fields["until"].string(r"[0-9-]+", "a day such as 2026-01-31") if "until" in fields else ""
     if until and not _is_iso_date(until):
         raise fields["until"].error(f"expected a day such as 2026-01-31, found {until}")
-    return Plan(
+    return AnalysisPlan(
         question=fields["question"].string(_LINE, "a question of up to 300 characters"),
         model=fields["model"].json() if "model" in fields else {},
         about=fields["about"].string(_LINE, "the name of a column") if "about" in fields else "",

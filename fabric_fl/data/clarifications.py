@@ -137,7 +137,7 @@ def _of_zone() -> dict[str, str]:
 
 
 @dataclass(frozen=True)
-class Question:
+class Clarification:
     """A question to a table's owner about an ambiguity in the table.
 
     Attributes:

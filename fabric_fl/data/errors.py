@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from fabric_fl.data.clarifications import Question
+from fabric_fl.data.clarifications import Clarification
 from fabric_fl.errors import FabricFLError
 
 CELL, MORE_CELLS, MEANING, RANGE = "cell", "more cells", "meaning", "range"
@@ -35,7 +35,7 @@ class OpenQuestionError(TableError):
 
     code = "FL-DATA-AMBIGUOUS"
 
-    def __init__(self, message: str, question: Question, remedy: str = "", column: str = "") -> None:
+    def __init__(self, message: str, question: Clarification, remedy: str = "", column: str = "") -> None:
         super().__init__(message, remedy=remedy or f"{question.remedy}.")
         self.question = question
         self.column = column
@@ -61,7 +61,7 @@ class Problem:
     shown: str = field(default="", repr=False)
     column: str = field(default="", compare=False)
     row: int = field(default=0, compare=False)
-    question: Question | None = field(default=None, compare=False)
+    question: Clarification | None = field(default=None, compare=False)
     kind: str = field(default="", compare=False)
     fault: str = field(default="", compare=False)
     choices: tuple[str, ...] = field(default=(), compare=False, repr=False)
@@ -72,7 +72,7 @@ class Problem:
         return cls(f"row {row}, {column}: {fault}", cell, column, row, kind=CELL, fault=fault)
 
     @classmethod
-    def asking(cls, question: Question, column: str = "") -> Problem:
+    def asking(cls, question: Clarification, column: str = "") -> Problem:
         """Build a `Problem` that blocks reading a table until its owner answers `question`."""
         return cls(question.sentence, column=column, question=question)
 

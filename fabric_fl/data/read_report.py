@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from fabric_fl.data.clarifications import Question
+from fabric_fl.data.clarifications import Clarification
 from fabric_fl.data.errors import Problem
 
 
 @dataclass
-class Findings:
+class TableFindings:
     """The messages for a table's owner that have been collected so far.
 
     Attributes:
@@ -22,13 +22,13 @@ class Findings:
     """
 
     problems: list[Problem] = field(default_factory=list)
-    questions: list[Question] = field(default_factory=list)
+    questions: list[Clarification] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     unfit: set[int] = field(default_factory=set)
     rounded_away: list[str] = field(default_factory=list)
 
-    def ask(self, question: Question | None, column: str = "") -> None:
+    def ask(self, question: Clarification | None, column: str = "") -> None:
         """Record a question for the table's owner, once. If it has no default answer, it becomes a blocking problem."""
         if question is None or question in (*self.questions, *(problem.question for problem in self.problems)):
             return

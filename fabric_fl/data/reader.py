@@ -1,7 +1,7 @@
 """The table reader: parse a file, DataFrame or cursor into the columns of a schema.
 
 Of all ways to read a file, the reader chooses the one under which most cells fit the schema. If two ways are equally
-good and give different values, it does not guess, but asks a `Question`. The table's owner answers with an option
+good and give different values, it does not guess, but asks a `Clarification`. The table's owner answers with an option
 such as `--decimal comma`, and the file is read again with these `ReadingOptions`.
 """
 
@@ -17,14 +17,14 @@ from typing import Any
 
 import numpy as np
 
-from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, ZONE, Question, meanings_of
+from fabric_fl.data.clarifications import ALL_SHEETS, QUOTED_ROWS, ZONE, Clarification, meanings_of
 from fabric_fl.data.errors import OpenQuestionError, Problem, TableError
 from fabric_fl.data.formats.column_buffer import new_buffer
 from fabric_fl.data.formats.delimited import text_layouts
 from fabric_fl.data.formats.parquet import is_parquet, parquet_layout
 from fabric_fl.data.formats.sheets import joined_sheets, marked_rows_question, sheet_question
 from fabric_fl.data.formats.sniff import refuse_other_kinds
-from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, RowBlock, TypedCells, frame_layout
+from fabric_fl.data.formats.source import HEAD_ROWS, CellLayout, Row, RowBlock, TypedCells, frame_layout
 from fabric_fl.data.formats.workbook import is_workbook, sheet_layouts
 from fabric_fl.data.options import ReadingOptions, mapping_targets
 from fabric_fl.data.packed import is_folder, open_table
@@ -41,7 +41,7 @@ from fabric_fl.data.quality.constant_outcome import constant_outcome_question
 from fabric_fl.data.quality.row_account import TOTALS, RowAccount
 from fabric_fl.data.quality.row_grain import RowGrain
 from fabric_fl.data.quality.total_rows import Totals
-from fabric_fl.data.read_report import Findings
+from fabric_fl.data.read_report import TableFindings
 from fabric_fl.data.schema import Category, Number, Schema, YesNo
 from fabric_fl.data.table import Table
 from fabric_fl.data.values import Block, Mask
@@ -70,7 +70,7 @@ class Examination:
     problems: tuple[Problem, ...]
     notes: tuple[str, ...] = ()
     unfit: tuple[int, ...] = ()
-    questions: tuple[Question, ...] = ()
+    questions: tuple[Clarification, ...] = ()
 
 
 def read_table(data: Any, schema: Schema, options: ReadingOptions | None = None, folder: Path | None = None) -> Table:
@@ -220,8 +220,8 @@ def unread_headers(data: Any, schema: Schema, options: ReadingOptions | None = N
     return [" ".join(str(layout.head[number][position]).split()) for position in header.unused]
 
 
-def find_header(data: Any, schema: Schema, options: ReadingOptions) -> tuple[Layout, int]:
-    """Return how a file is split into cells (its `Layout`), and the index of its header row.
+def find_header(data: Any, schema: Schema, options: ReadingOptions) -> tuple[CellLayout, int]:
+    """Return how a file is split into cells (its `CellLayout`), and the index of its header row.
 
     Raises:
         TableError: The data is not a table, is too large, or is ambiguous.
@@ -231,8 +231,8 @@ def find_header(data: Any, schema: Schema, options: ReadingOptions) -> tuple[Lay
 
 def numbered_rows(
     data: Any, schema: Schema, options: ReadingOptions | None = None
-) -> tuple[Layout, Row, Iterator[tuple[int, Row]]]:
-    """Return how a file is split into cells (its `Layout`), its header row, and the numbered rows below that.
+) -> tuple[CellLayout, Row, Iterator[tuple[int, Row]]]:
+    """Return how a file is split into cells (its `CellLayout`), its header row, and the numbered rows below that.
 
     Raises:
         TableError: The data is not a table, is too large, or is ambiguous.
@@ -244,8 +244,8 @@ def numbered_rows(
     return layout, layout.head[number], fitted
 
 
-def layouts_of(data: Any, options: ReadingOptions, *, any_size: bool = False) -> list[Layout]:
-    """Return each plausible way (`Layout`) to read a file, a DataFrame or a cursor as rows of cells.
+def layouts_of(data: Any, options: ReadingOptions, *, any_size: bool = False) -> list[CellLayout]:
+    """Return each plausible way (`CellLayout`) to read a file, a DataFrame or a cursor as rows of cells.
 
     They differ in the separator of a text file, the sheet of a workbook, or the rows that form the header.
 
@@ -258,7 +258,7 @@ def layouts_of(data: Any, options: ReadingOptions, *, any_size: bool = False) ->
         TableError: The data is not a table.
     """
     if not isinstance(data, str | Path):
-        layout = data if isinstance(data, Layout) else frame_layout(data)
+        layout = data if isinstance(data, CellLayout) else frame_layout(data)
         if layout is None:
             raise TableError(f"a {type(data).__name__} is not a table", remedy="Give a file, a DataFrame or a cursor.")
         return [layout]
@@ -333,8 +333,8 @@ def _option_error(message: str, remedy: str) -> TableError:
 
 
 def _find_best_header(
-    layouts: Sequence[Layout], finder: HeaderFinder, wanted: int
-) -> tuple[Layout, int, Header, list[str]]:
+    layouts: Sequence[CellLayout], finder: HeaderFinder, wanted: int
+) -> tuple[CellLayout, int, Header, list[str]]:
     """Find the way to split a file, and the header row in it, that match the most columns of the schema.
 
     Return the layout, the row's index, the matched header, and the names of all sheets that match equally well.
@@ -363,7 +363,7 @@ def _find_best_header(
     return *max(best, key=lambda candidate: len(candidate[0].head[candidate[1]])), sheets
 
 
-def _missing_column_problem(name: str, layout: Layout, number: int, finder: HeaderFinder) -> Problem:
+def _missing_column_problem(name: str, layout: CellLayout, number: int, finder: HeaderFinder) -> Problem:
     row = layout.head[number]
     with_unread = [*row, *layout.unread]
     if layout.unread and (place := finder.read(with_unread).places.get(name)) is not None:
@@ -380,7 +380,7 @@ class _RowReader:
         self,
         schema: Schema,
         options: ReadingOptions,
-        layout: Layout,
+        layout: CellLayout,
         number: int,
         header: Header,
         folder: Path | None,
@@ -429,14 +429,14 @@ class _RowReader:
         self._meaning = None if schema.is_for_prediction else RowGrain(self._header_row, header, schema, options)
         self._formats = FormatChoice(self._parsers, options, is_text=layout.is_text)
         self._numbers = new_buffer(folder)
-        self._findings = Findings(doubts=list(layout.notes if _takes_any_word(schema) else layout.damage))
+        self._findings = TableFindings(doubts=list(layout.notes if _takes_any_word(schema) else layout.damage))
         positions = {position for place in header.places.values() for position in place.positions.values()}
         rest, start = chain(first, rows), layout.first + number + len(self._above)
         self._splitter = RowSplitter(
             layout, rest, start, width, positions, self._parsers, self._account, self._findings, each_by_itself
         )
 
-    def run(self, about_sheets: Question | None) -> Examination:
+    def run(self, about_sheets: Clarification | None) -> Examination:
         """Parse all rows, choose the decimal mark and date order, and return the table with its problems and notes."""
         for numbers, rows in self._splitter.blocks():
             self._parse_and_add_rows(numbers, rows)

@@ -277,7 +277,7 @@ class Category(Column):
 
 
 @dataclass(frozen=True)
-class Group(Column):
+class GroupColumn(Column):
     """The column that identifies a patient or machine, which may have several records.
 
     No model reads it, and its values never leave the organisation.
@@ -311,7 +311,7 @@ class Schema:
     target: str
     missing: tuple[str, ...] = ()
     least: int = DEFAULT_MIN_COUNT
-    group: Group | None = None
+    group: GroupColumn | None = None
     start: str | None = None
 
     @property

@@ -8,7 +8,7 @@ from fractions import Fraction
 from pathlib import Path
 
 from fabric_fl.data.errors import SchemaError
-from fabric_fl.data.schema import DEFAULT_MIN_COUNT, SPANS, Category, Column, Group, Level, Number, Schema, YesNo
+from fabric_fl.data.schema import DEFAULT_MIN_COUNT, SPANS, Category, Column, GroupColumn, Level, Number, Schema, YesNo
 from fabric_fl.data.words import folded, heading
 from hlf.osutil.strictyaml import Field, load
 
@@ -83,10 +83,10 @@ def _parse_entry_time_column(place: Field, columns: list[Column], target: str) -
     return name
 
 
-def _group(place: Field, headers: dict[str, str]) -> Group:
+def _group(place: Field, headers: dict[str, str]) -> GroupColumn:
     """Parse `group`, the column of patient or machine IDs. `headers` maps the headers in use to their columns."""
     fields = place.mapping(("name",), ("aliases",))
-    group = Group(fields["name"].word(_TEXT, "a name"), _parse_text_list(fields, "aliases"))
+    group = GroupColumn(fields["name"].word(_TEXT, "a name"), _parse_text_list(fields, "aliases"))
     if not heading(group.name):
         raise fields["name"].error("a name needs letters or digits")
     for name in map(heading, headers_of(group)):

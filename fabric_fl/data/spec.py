@@ -16,7 +16,7 @@ from typing import Any
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.analysis_plan import Plan, plan_of
+from fabric_fl.data.analysis_plan import AnalysisPlan, plan_of
 from fabric_fl.data.counts import Counts, scaling_constants, width
 from fabric_fl.data.errors import SchemaError, TableError
 from fabric_fl.data.linked_schema import CrossingFileError, LinkedLayout, linked_schema_of
@@ -51,7 +51,7 @@ class DataSpec:
     counted: str | None = None
     policy: Policy | None = None
     crossing: LinkedLayout | None = None
-    plan: Plan | None = None
+    plan: AnalysisPlan | None = None
 
     def to_text(self) -> str:
         """Serialise the schema, plan, counts and scaling as the canonical JSON that a task stores on the ledger."""
@@ -179,7 +179,7 @@ class DataSpec:
         """
         names = list(record)
         row = [record[name] for name in names]
-        from fabric_fl.data.formats.source import Layout
+        from fabric_fl.data.formats.source import CellLayout
         from fabric_fl.data.parsing.header import HeaderFinder
         from fabric_fl.data.reader import read_table
 
@@ -190,7 +190,7 @@ class DataSpec:
                 f"the schema has no column {', '.join(repr(names[index]) for index in unknown)}",
                 remedy=f"It has {', '.join(column.name for column in self.schema.features)}.",
             )
-        layout = Layout("a record", [names], lambda: iter([names, row]), first=0, explicit=True)
+        layout = CellLayout("a record", [names], lambda: iter([names, row]), first=0, explicit=True)
         needed = self.needed if needed is None else needed
         absent = tuple(column.name for column in self.schema.file_columns if column.name not in needed)
         table = read_table(layout, self.schema, replace(options, absent=absent))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import Question
+from fabric_fl.data.clarifications import Clarification
 from fabric_fl.data.filecolumns import FileColumns
 from fabric_fl.data.schema import Column, Schema
 from fabric_fl.data.values import Integers, Mask, missing_in
@@ -46,7 +46,7 @@ class Table:
     notes: tuple[str, ...] = ()
     doubts: tuple[str, ...] = ()
     groups: Integers | None = field(default=None, repr=False)
-    questions: tuple[Question, ...] = ()
+    questions: tuple[Clarification, ...] = ()
     has_periods: bool = False
     decimal: str | None = field(default=None, compare=False)
     former_groups: Mapping[int, int] = field(default_factory=dict, compare=False, repr=False)

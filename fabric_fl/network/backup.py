@@ -24,9 +24,9 @@ from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.ledger import heights
 from fabric_fl.network.errors import BackupError, NotReadyError
 from fabric_fl.network.fabric.engine import local_topology
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Topology, load_topology
-from fabric_fl.network.plan import Plan, load
+from fabric_fl.network.plan import NetworkPlan, load
 from fabric_fl.network.readiness import wait_for_own_peers
 from fabric_fl.network.runner import runner_of
 from hlf.mspdir import make_private
@@ -177,9 +177,9 @@ def back_up(folder: Path, home: str | Path = ".network", notify: Callable[[str],
     return dataclasses.replace(backup, folder=folder / _CURRENT, height=height)
 
 
-def network_digest(home: Home, plan: Plan) -> str:
+def network_digest(home: Home, plan: NetworkPlan) -> str:
     """Return the SHA-256 of the root certificates of a site's first organisation, or of its orderers."""
-    folder = home.organisation(plan.members[0].name) / "msp" if plan.members else Layout.of(home).msp("orderer")
+    folder = home.organisation(plan.members[0].name) / "msp" if plan.members else FabricLayout.of(home).msp("orderer")
     return hashlib.sha256(b"".join(path.read_bytes() for path in sorted(folder.glob("cacerts/*")))).hexdigest()
 
 
@@ -250,22 +250,22 @@ def _earlier_backup(folder: Path, home: Home, identity: str) -> Backup | None:
     return earlier
 
 
-def _has_most_orderers(own: Topology, plan: Plan) -> bool:
+def _has_most_orderers(own: Topology, plan: NetworkPlan) -> bool:
     return 2 * len(own.orderers) > len(plan.consortium.ordering)
 
 
-def _own_nodes(home: Home, plan: Plan) -> Topology:
+def _own_nodes(home: Home, plan: NetworkPlan) -> Topology:
     if plan.engine == DEVNET or plan.guests:
         return Topology((), (), ())
-    return local_topology(plan, load_topology(plan.consortium, Layout.of(home)))
+    return local_topology(plan, load_topology(plan.consortium, FabricLayout.of(home)))
 
 
-def _copy_network(home: Home, plan: Plan, own: Topology, backup: Backup, earlier: Backup | None) -> int:
+def _copy_network(home: Home, plan: NetworkPlan, own: Topology, backup: Backup, earlier: Backup | None) -> int:
     """Copy the ledgers and then all else, so that no blob is older than the ledger; return the ledger's height.
 
     The ledgers are copied twice, so that their processes need to stop only for the files that have changed meanwhile.
     """
-    layout, runner = Layout.of(home), runner_of(home)
+    layout, runner = FabricLayout.of(home), runner_of(home)
     nodes = (*own.peers, *(own.orderers if backup.has_orderers else ()))
     ledgers = {node.name: layout.node(node.name) / "data" for node in nodes}
     ledgers |= {DEVNET: home.root / DEVNET} if plan.engine == DEVNET else {}
@@ -343,7 +343,7 @@ def _is_same(source: Path, copy: Path) -> bool:
     return (original.st_size, original.st_mtime_ns) == (copied.st_size, copied.st_mtime_ns)
 
 
-def _kept_elsewhere(home: Home, plan: Plan) -> Iterator[Path]:
+def _kept_elsewhere(home: Home, plan: NetworkPlan) -> Iterator[Path]:
     """Yield each local member's private folder or blob folder that is outside the network's directory."""
     for member in plan.members:
         with suppress(ProfileError):

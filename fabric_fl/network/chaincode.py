@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.fabric import connections
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.rules import Rules, Served
 from fabric_fl.network.fabric.topology import Topology, assign_ports
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.program import Program
 from hlf.osutil.http_client import is_loopback
 
@@ -33,7 +33,7 @@ class ContractProcess:
     address: Address
     field: str
 
-    def program(self, plan: Plan) -> Program:
+    def program(self, plan: NetworkPlan) -> Program:
         """Return the command and the environment that start the process."""
         return Program(
             name=self.name,
@@ -48,7 +48,7 @@ class ContractProcess:
         )
 
 
-def contract_processes(plan: Plan, layout: Layout, served: Served) -> list[ContractProcess]:
+def contract_processes(plan: NetworkPlan, layout: FabricLayout, served: Served) -> list[ContractProcess]:
     """Return the processes of the local organisations, except for those whose operator starts them separately."""
     chaincode = plan.consortium.chaincode
     elsewhere = {external.organisation for external in plan.chaincodes if external.name == chaincode}
@@ -66,7 +66,7 @@ def contract_processes(plan: Plan, layout: Layout, served: Served) -> list[Contr
     return processes
 
 
-def write_connections(plan: Plan, topology: Topology, layout: Layout, served: Served) -> None:
+def write_connections(plan: NetworkPlan, topology: Topology, layout: FabricLayout, served: Served) -> None:
     """Tell the local peers where their chaincode processes listen, and with which keys they reach them."""
     for organisation in plan.organisations:
         connections.write_trusted(plan.consortium.chaincode, organisation.name, loopback_address(organisation), layout)

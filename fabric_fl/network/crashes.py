@@ -11,7 +11,7 @@ from pathlib import Path
 
 from fabric_fl.network.directory import Home, shown
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.program import ProcessStatus
 
 CRASHES = 3
@@ -97,7 +97,7 @@ def known_remedy(home: Home, error: str) -> str:
             f"The other orderers remember blocks that this one has lost, as after a copy of an older folder. {rejoin}"
         )
     if damaged := _DAMAGED_INDEX.match(error):
-        index = shown(Layout.of(home).node(damaged[1]) / "data" / "index")
+        index = shown(FabricLayout.of(home).node(damaged[1]) / "data" / "index")
         return f"Its index is damaged. Delete the folder {index}: the orderer builds it again from its blocks."
     return f"Its blocks are damaged. {rejoin}" if _DAMAGED_BLOCKS.match(error) else ""
 

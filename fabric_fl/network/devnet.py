@@ -17,7 +17,7 @@ from fabric_fl.network.consortium import ORDERER_MSP_ID
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import EngineError
 from fabric_fl.network.fabric.package import VERSION, package, refuse_downgrade
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
 from fl_chaincode.release import rules_digest, version_in
@@ -41,7 +41,7 @@ class DevnetEngine:
     name = "devnet"
     runtime = "native"
 
-    def check(self, plan: Plan) -> None:
+    def check(self, plan: NetworkPlan) -> None:
         """Raise `EngineError` if the planned network needs something that devnet lacks, such as several orderers."""
         if plan.here:
             raise EngineError(
@@ -55,7 +55,7 @@ class DevnetEngine:
                     f"devnet has one peer per organisation, and {organisation.name} lists {len(organisation.peers)}"
                 )
 
-    def programs(self, plan: Plan, home: Home) -> list[Program]:
+    def programs(self, plan: NetworkPlan, home: Home) -> list[Program]:
         """Write devnet.json and return the devnet process."""
         config, defined = home.root / _CONFIG, _previous_definitions(plan, home)
         text = (
@@ -79,7 +79,7 @@ class DevnetEngine:
 
     def bring_up(
         self,
-        plan: Plan,
+        plan: NetworkPlan,
         home: Home,
         wanted: Sequence[Program],
         supervisor: Runner,
@@ -106,7 +106,7 @@ class Definition:
     policy_changed: bool = False
 
 
-def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definition:
+def _contract_definition(plan: NetworkPlan, known: Mapping[str, Definition]) -> Definition:
     """Return the package ID and sequence number under which devnet, the stand-in for Fabric, runs the chaincode.
 
     `known` has the previous start's definitions. The sequence number goes up by one if the chaincode's source code or
@@ -126,7 +126,7 @@ def _contract_definition(plan: Plan, known: Mapping[str, Definition]) -> Definit
     return Definition(wanted, defined.sequence + (defined.policy_changed or defined.id not in ("", wanted)))
 
 
-def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
+def _previous_definitions(plan: NetworkPlan, home: Home) -> dict[str, Definition]:
     """Return the chaincode definitions, by name, that devnet.json recorded when devnet last started; {} if none."""
 
     def parse(config: Any) -> dict[str, Definition]:
@@ -142,7 +142,9 @@ def _previous_definitions(plan: Plan, home: Home) -> dict[str, Definition]:
     return read_json(home.root / _CONFIG, parse, missing={})
 
 
-def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, Definition] = _NONE) -> dict[str, Any]:
+def render(
+    plan: NetworkPlan, home: Home, chaincode: Definition, known: Mapping[str, Definition] = _NONE
+) -> dict[str, Any]:
     """Return the contents of devnet.json, the configuration of the single process that stands in for Fabric.
 
     Args:
@@ -177,7 +179,7 @@ def render(plan: Plan, home: Home, chaincode: Definition, known: Mapping[str, De
     }
 
 
-def _chaincode_configs(plan: Plan, own: Definition, known: Mapping[str, Definition]) -> list[dict[str, Any]]:
+def _chaincode_configs(plan: NetworkPlan, own: Definition, known: Mapping[str, Definition]) -> list[dict[str, Any]]:
     """Return devnet's configuration of each chaincode: the fabric-fl contract, and any external ones."""
     consortium = plan.consortium
     addresses = {

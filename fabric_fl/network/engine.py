@@ -12,7 +12,7 @@ from fabric_fl.network.devnet import DevnetEngine
 from fabric_fl.network.directory import Home
 from fabric_fl.network.docker.client import DESKTOP_REMEDY, Docker
 from fabric_fl.network.errors import EngineError
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.program import Program
 from fabric_fl.network.runner import Runner
 from hlf.osutil import portability
@@ -35,15 +35,15 @@ class Engine(Protocol):
     name: str
     runtime: str
 
-    def check(self, plan: Plan) -> None:
+    def check(self, plan: NetworkPlan) -> None:
         """Raise `EngineError` if this ledger engine cannot run the planned network."""
 
-    def programs(self, plan: Plan, home: Home) -> list[Program]:
+    def programs(self, plan: NetworkPlan, home: Home) -> list[Program]:
         """Write the ledger engine's configuration files into `home`, and return the processes that must run."""
 
     def bring_up(
         self,
-        plan: Plan,
+        plan: NetworkPlan,
         home: Home,
         wanted: Sequence[Program],
         supervisor: Runner,

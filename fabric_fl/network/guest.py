@@ -19,7 +19,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import ConsortiumError, OthersAwaitedError
 from fabric_fl.network.fabric.caconfig import certificate_lifetime
 from fabric_fl.network.fabric.enrolment import ALL_ROLES, write_dir_atomically
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem
 from hlf.channel.channelconfig import ChannelConfig
@@ -58,7 +58,7 @@ def renew_identities(home: Home, guest: Guest, until: datetime.datetime) -> list
     return renewed
 
 
-def write_profile(home: Home, plan: Plan, guest: Guest) -> None:
+def write_profile(home: Home, plan: NetworkPlan, guest: Guest) -> None:
     """Write a guest's connection profile: the addresses of consortium.yaml, with the roots of its pinned block.
 
     Raises:

@@ -24,7 +24,7 @@ from fabric_fl.network.doctor.service import check_unit
 from fabric_fl.network.engine import choose_engine, find_program, remember_programs
 from fabric_fl.network.errors import ConsortiumError, DockerError, NotReadyError, PortTakenError
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import ExternalChaincode, Plan, load, resolve_ports, save
+from fabric_fl.network.plan import ExternalChaincode, NetworkPlan, load, resolve_ports, save
 from fabric_fl.network.program import ProcessStatus
 from fabric_fl.network.runner import Runner, runner_of
 from fabric_fl.network.site.installation import InstalledUnit
@@ -43,7 +43,7 @@ class RunningNetwork:
     """A network that is ready to endorse transactions, with all ports assigned and profiles written."""
 
     home: Path
-    plan: Plan
+    plan: NetworkPlan
 
     @property
     def consortium(self) -> Consortium:
@@ -66,7 +66,7 @@ class NetworkStatus:
     """
 
     home: Path
-    plan: Plan
+    plan: NetworkPlan
     processes: Sequence[ProcessStatus]
     endorses: dict[str, str]
     jobs: Sequence[Finding] = ()
@@ -127,12 +127,12 @@ def up(
         for variable, value in (("ENGINE", known.engine), ("FABRIC_RUNTIME", known.runtime)):
             environ[variable] = environ.get(variable) or value
     if any(guest.name in here for guest in consortium.guests):
-        return _up_as_guest(place, Plan("fabric", consortium, here=tuple(here)), tell)
+        return _up_as_guest(place, NetworkPlan("fabric", consortium, here=tuple(here)), tell)
     any_ports = any_ports and not here  # Other machines rely on the configured ports.
     chosen, notice = choose_engine(engine, environ, place)
     _check_chaincodes(consortium, chaincodes)
     _check_local_organisations(consortium, here)
-    requested = Plan(
+    requested = NetworkPlan(
         *(chosen.name, consortium, memory, tuple(chaincodes), chosen.runtime, tuple(here)),
         listen=tuple(sorted((listen or {}).items(), key=lambda item: item[0])),
     )
@@ -238,7 +238,7 @@ def _wait_until_steady(place: Home, supervisor: Runner, *, only_nodes: bool) -> 
         time.sleep(_PAUSE_SECONDS)
 
 
-def _without_local_contract(plan: Plan, supervisor: Runner) -> list[str]:
+def _without_local_contract(plan: NetworkPlan, supervisor: Runner) -> list[str]:
     """Return the MSP IDs of the members for which this machine runs no process of the committed contract."""
     running = {process.name for process in supervisor.processes()}
     chaincode = plan.consortium.chaincode
@@ -246,7 +246,12 @@ def _without_local_contract(plan: Plan, supervisor: Runner) -> list[str]:
 
 
 def _finish_on_fabric(
-    place: Home, plan: Plan, startup_error: Callable[[], str], tell: Callable[[str], None], *, upgrade: bool | None
+    place: Home,
+    plan: NetworkPlan,
+    startup_error: Callable[[], str],
+    tell: Callable[[str], None],
+    *,
+    upgrade: bool | None,
 ) -> None:
     """Wait for the stores, publish their addresses, and say if the channel runs another contract than the installed."""
     from fabric_fl.network.fabric.contract_status import contract_status
@@ -261,7 +266,7 @@ def _finish_on_fabric(
         tell(contract.advice)
 
 
-def _up_as_guest(place: Home, requested: Plan, tell: Callable[[str], None]) -> RunningNetwork:
+def _up_as_guest(place: Home, requested: NetworkPlan, tell: Callable[[str], None]) -> RunningNetwork:
     """Set up a guest, a member that runs no node: write its profile, test its operator's peer, publish its store."""
     from fabric_fl.network.guest import write_profile
     from fabric_fl.network.store.publishing import publish_addresses
@@ -355,7 +360,7 @@ def log_command(name: str | None, home: str | Path = ".network", *, lines: int =
     return runner_of(place).log_command(program, lines, follow=follow)
 
 
-def _program_of(plan: Plan, name: str) -> str:
+def _program_of(plan: NetworkPlan, name: str) -> str:
     """Return the supervised process that a name refers to; on devnet, a chaincode's name means devnet itself."""
     contracts = [f"{plan.consortium.chaincode}-{organisation.name}" for organisation in plan.consortium.organisations]
     return DEVNET if plan.engine == DEVNET and name in contracts else name

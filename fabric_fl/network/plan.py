@@ -31,7 +31,7 @@ class ExternalChaincode:
 
 
 @dataclass(frozen=True)
-class Plan:
+class NetworkPlan:
     """A network's engine, consortium and options.
 
     Attributes:
@@ -95,7 +95,7 @@ class Plan:
         )
 
 
-def resolve_ports(home: Home, requested: Plan) -> Plan:
+def resolve_ports(home: Home, requested: NetworkPlan) -> NetworkPlan:
     """Return the requested network settings with a number for every port, reusing the ports of earlier starts.
 
     If the network exists already, the request may change only what `_can_become` allows. Organisations that
@@ -139,7 +139,7 @@ def _published(consortium: Consortium) -> dict[str, str]:
     return {field: str(address) for field, address in consortium.addresses().items()} | stores
 
 
-def _can_become(known: Plan, requested: Plan) -> bool:
+def _can_become(known: NetworkPlan, requested: NetworkPlan) -> bool:
     """Return whether an existing network with the settings `known` can be changed to the `requested` settings.
 
     The allowed changes are another Fabric version, additional peers, other stores, other listening addresses, and these
@@ -181,7 +181,7 @@ def _adopted(organisation: Organisation, wanted: Organisation, *, can_move: bool
     return dataclasses.replace(organisation, peers=peers, blobs=wanted.blobs)
 
 
-def save(home: Home, requested: Plan, plan: Plan) -> None:
+def save(home: Home, requested: NetworkPlan, plan: NetworkPlan) -> None:
     """Save a network's settings in network.json, unless the file has them already.
 
     `requested` has the settings as the operator gave them, and `plan` the same settings with all ports assigned.
@@ -205,7 +205,7 @@ def save_without(home: Home, msp_id: str) -> None:
     save(home, requested, dataclasses.replace(plan, consortium=consortium))
 
 
-def load(home: Home) -> Plan:
+def load(home: Home) -> NetworkPlan:
     """Return the saved settings of the network in the directory `home`: engine, organisations, ports and options.
 
     Raises:
@@ -219,7 +219,7 @@ def load(home: Home) -> Plan:
     return _read_stored_plans(home)[1]
 
 
-def load_requested(home: Home) -> Plan:
+def load_requested(home: Home) -> NetworkPlan:
     """Return the network settings that the last `network up` requested, before free ports were assigned.
 
     Raises:
@@ -229,20 +229,20 @@ def load_requested(home: Home) -> Plan:
     return _read_stored_plans(home)[0]
 
 
-def _read_stored_plans(home: Home) -> tuple[Plan, Plan]:
+def _read_stored_plans(home: Home) -> tuple[NetworkPlan, NetworkPlan]:
     """Read a network's settings from network.json: as the operator requested them, and with all ports assigned."""
 
-    def parse(record: Any) -> tuple[Plan, Plan]:
+    def parse(record: Any) -> tuple[NetworkPlan, NetworkPlan]:
         if record["schema"] not in (_SCHEMA, _DEVNET_SCHEMA):
             known = f"this version reads {_SCHEMA} and {_DEVNET_SCHEMA}"
             raise NetworkError(f"{home.record} has schema {record['schema']}; {known}", remedy="Upgrade fabric-fl.")
-        return Plan.from_json(record["asked"]), Plan.from_json(record["plan"])
+        return NetworkPlan.from_json(record["asked"]), NetworkPlan.from_json(record["plan"])
 
     remedy = "Restore this file from a backup. Keep the rest of the directory: it holds the keys and the ledger."
     return read_json(home.record, parse, error=NetworkError, remedy=remedy)
 
 
-def _differences(known: Plan, requested: Plan) -> Iterator[str]:
+def _differences(known: NetworkPlan, requested: NetworkPlan) -> Iterator[str]:
     """Yield a phrase for each setting in which the existing network, `known`, differs from the `requested` one.
 
     The phrases, such as "org3 (Org3MSP) is new", go into an error message. Fabric's version is not compared.
@@ -285,7 +285,7 @@ def _format_value(value: object) -> str:
     return str(value)
 
 
-def _changed_network_remedy(home: Home, known: Plan, requested: Plan) -> str:
+def _changed_network_remedy(home: Home, known: NetworkPlan, requested: NetworkPlan) -> str:
     undo = "A network keeps the members and settings of its first `up`. Undo the change"
     if known.here:  # The directory holds a company's CA and keys, which the channel's other members rely on.
         return f"{undo}, then run {home.command('network', 'up')}."

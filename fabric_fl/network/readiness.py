@@ -11,7 +11,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import Consortium, Guest, Organisation
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 
 READY_SECONDS = 60.0
 _PROBE_SECONDS = 5.0
@@ -63,7 +63,7 @@ def endorse_for_guest(home: Home, consortium: Consortium, guest: Guest) -> str:
     return ""
 
 
-def probe(home: Home, plan: Plan) -> dict[str, str]:
+def probe(home: Home, plan: NetworkPlan) -> dict[str, str]:
     """Test endorsement through each local organisation's gateway; return its error, or "", by organisation."""
     if plan.guests:
         return {guest.name: endorse_for_guest(home, plan.consortium, guest) for guest in plan.guests}
@@ -74,7 +74,7 @@ def probe(home: Home, plan: Plan) -> dict[str, str]:
         return {organisation.name: answer for organisation, answer in zip(plan.organisations, answers, strict=True)}
 
 
-def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
+def committed_definition(home: Home, plan: NetworkPlan) -> tuple[int, dict[str, bool]]:
     """Return the chaincode definition's sequence number and its approvals; (0, {}) if no gateway answers."""
     from fabric_protos.peer.lifecycle import lifecycle_pb2
 
@@ -94,7 +94,7 @@ def committed_definition(home: Home, plan: Plan) -> tuple[int, dict[str, bool]]:
     return 0, {}
 
 
-def _cannot_endorse(home: Home, plan: Plan) -> tuple[list[Organisation], list[str]]:
+def _cannot_endorse(home: Home, plan: NetworkPlan) -> tuple[list[Organisation], list[str]]:
     """Return the members that have not approved the committed chaincode definition, and the MSP IDs of former ones.
 
     For the first definition, those on other machines are not returned: they are still starting, and must be awaited.
@@ -107,7 +107,7 @@ def _cannot_endorse(home: Home, plan: Plan) -> tuple[list[Organisation], list[st
 
 def wait_until_ready(
     home: Home,
-    plan: Plan,
+    plan: NetworkPlan,
     timeout_s: float,
     startup_error: Callable[[], str],
     notify: Callable[[str], None] = lambda _: None,
@@ -170,13 +170,13 @@ def wait_until_ready(
         )
 
 
-def wait_for_own_peers(home: Home, plan: Plan, startup_error: Callable[[], str]) -> None:
+def wait_for_own_peers(home: Home, plan: NetworkPlan, startup_error: Callable[[], str]) -> None:
     """Wait as `wait_until_ready` does, but only for the members on this machine."""
     others = [each.msp_id for each in plan.consortium.organisations if each not in plan.organisations]
     wait_until_ready(home, plan, READY_SECONDS, startup_error, without=others)
 
 
-def init_consortium(home: Home, plan: Plan) -> None:
+def init_consortium(home: Home, plan: NetworkPlan) -> None:
     """Submit `consortium:Init` unless the ledger has a consortium. All endorsers must list the same members."""
     from hlf.gateway import CommitError, EndorseError, EvaluateError, connect
 

@@ -22,7 +22,7 @@ from fabric_fl.jobs.standing.connection import open_ledger
 from fabric_fl.ledger import FLLedger
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import choose_engine
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.program import program_environment
@@ -56,7 +56,7 @@ class Companies:
             )
         finally:
             network.down(self.home.root)
-        self._topology = load_topology(running.consortium, Layout.of(self.home))
+        self._topology = load_topology(running.consortium, FabricLayout.of(self.home))
         for company in COMPANIES:
             self.disks[company] = Disk(self.profile(company) / "disk")
             file = self.profile(company) / "participant.json"
@@ -161,7 +161,7 @@ class Companies:
 
     def _metrics(self, company: int, part: str) -> dict[str, float]:
         node = next(each for each in self._topology.nodes if each.name == f"{part}0-org{company}")
-        return channel_metrics(Layout.of(self.home).node(node.name), node.operations, "fl")
+        return channel_metrics(FabricLayout.of(self.home).node(node.name), node.operations, "fl")
 
 
 def _consortium_file() -> str:

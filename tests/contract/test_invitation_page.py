@@ -17,7 +17,7 @@ from fabric_fl.network import NetworkError
 from fabric_fl.network.consortium import Address, Organisation
 from fabric_fl.network.membership.invitation import Invitation, Request
 from fabric_fl.network.membership.joining import Newcomer
-from fabric_fl.network.plan import Plan, save
+from fabric_fl.network.plan import NetworkPlan, save
 from fabric_fl.reporting.motions import orderers_first
 from hlf.devnet.identity import Organization
 
@@ -113,7 +113,7 @@ def test_page_and_command_explain_why_a_member_with_orderers_cannot_leave(scenar
     first, *others = pilot.plan.consortium.organisations
     ordering = dataclasses.replace(first, orderers=(Address("localhost", 7050),))
     consortium = dataclasses.replace(pilot.plan.consortium, orderers=(), organisations=(ordering, *others))
-    plan = Plan("fabric", consortium)
+    plan = NetworkPlan("fabric", consortium)
     save(pilot.home, plan, plan)
     why, steps = orderers_first(ORG1)
     with ServedPages(

@@ -22,7 +22,7 @@ from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.ledger import heights
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 from fabric_fl.network.fabric.deployment import Deployment
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Topology, assign_ports
@@ -78,7 +78,7 @@ def test_an_organisation_that_has_not_approved_an_upgrade_is_found(home: Path) -
     """Two of three approve and commit another definition; the third one's peers endorse nothing from then on."""
     place = Home.at(home)
     consortium = load(place).consortium
-    topology = Topology.of(consortium, assign_ports(Layout.of(place), consortium))
+    topology = Topology.of(consortium, assign_ports(FabricLayout.of(place), consortium))
     tools = Tools({name: path for name in FABRIC_PROGRAMS if (path := find_program(name, os.environ))})
     deployment = Deployment(
         tools, "fl", topology, place, time.monotonic() + 60, lambda: "", topology.part(["org1", "org2"])
@@ -98,7 +98,7 @@ def test_doctor_finds_missing_programs_and_taken_ports_of_a_stopped_network(
 ) -> None:
     network.down(home)
     consortium = load(Home.at(home)).consortium
-    ports = assign_ports(Layout.of(Home.at(home)), consortium)
+    ports = assign_ports(FabricLayout.of(Home.at(home)), consortium)
     for name in FABRIC_PROGRAMS[:-1]:
         (tmp_path / name).symlink_to(str(find_program(name, os.environ)))
     monkeypatch.setenv("PATH", f"{tmp_path}:/usr/bin:/bin")

@@ -29,7 +29,7 @@ from fabric_fl import network
 from fabric_fl.blobs import BlobStore
 from fabric_fl.learning import describe_mlp
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.runner import runner_of
 from hlf.authority import CertificateAuthority
 from hlf.certificates import certificate_pem
@@ -89,7 +89,7 @@ def train(home: Path, task: str) -> None:
 
 
 def let_the_orderers_certificate_expire(home: Path) -> None:
-    layout = Layout.of(Home.at(home))
+    layout = FabricLayout.of(Home.at(home))
     root = x509.load_pem_x509_certificate(layout.ca_certificate("orderer-ca").read_bytes())
     keys = (load_pem_private_key(each.read_bytes(), None) for each in layout.node("orderer-ca").rglob("*_sk"))
     authority = CertificateAuthority(root, next(key for key in keys if key.public_key() == root.public_key()))
@@ -122,7 +122,7 @@ def test_an_export_holds_after_a_slow_clock_and_an_expired_orderer_certificate(h
 
 
 def test_a_dismissed_member_cannot_read_a_store_whose_peer_was_restored(home: Path, ports: list[int]) -> None:
-    runner, peer = runner_of(Home.at(home)), Layout.of(Home.at(home)).node("peer0-org2")
+    runner, peer = runner_of(Home.at(home)), FabricLayout.of(Home.at(home)).node("peer0-org2")
     former = shutil.copytree(home / "org4/msp", home.with_name("former"))
     digest = BlobStore(ConnectionProfile.load(home / "org2").participant.store).put(b"an update").digest
 

@@ -31,7 +31,7 @@ import fabric_fl as fl
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
 from fabric_fl.cli import main
 from fabric_fl.data import DataSpec
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.exports.model_file import ModelFile
 from fabric_fl.exports.proof import Proof
 from fabric_fl.exports.verification import verify_model
@@ -221,7 +221,7 @@ def test_a_result_that_a_correction_has_replaced_gets_a_warning_without_its_name
     assert "do not use" not in warnings_of(me.save(me.latest("mistaken"), file))[0]
 
     columns = schema("{columns: [{name: sex, kind: yes-no}, {name: relapse, kind: yes-no}], target: relapse}")
-    terms = DataSpec(columns, plan=Plan("What is associated with relapse?", replaces="mistaken"))
+    terms = DataSpec(columns, plan=AnalysisPlan("What is associated with relapse?", replaces="mistaken"))
     me.ledger.create_task(specification(id="second-attempt", data=terms.to_text()))
 
     me.save(me.latest("mistaken"), file)

@@ -2,7 +2,7 @@
 
 from typing import NamedTuple
 
-from fabric_fl.data.schema import CELLS, Category, Column, Group, Number, YesNo
+from fabric_fl.data.schema import CELLS, Category, Column, GroupColumn, Number, YesNo
 
 
 class Example(NamedTuple):
@@ -56,5 +56,7 @@ EXAMPLES = {
         [[0, 0], [0, 1], [1, 0]],
     ),
 }
-OF_MODELS = [kind for kind in Column.__subclasses__() if kind is not Group and kind.__module__.startswith("fabric_fl.")]
+OF_MODELS = [
+    kind for kind in Column.__subclasses__() if kind is not GroupColumn and kind.__module__.startswith("fabric_fl.")
+]
 """No model reads the column that tells patients apart."""

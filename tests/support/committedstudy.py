@@ -15,7 +15,7 @@ from studies import counted, run, schema, tables_of, told_in_threes
 from fabric_fl.aggregation import ModelBlob, Tensors, encode
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.blobs import BlobStore
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fl_chaincode.caller import ROLES, ROLES_ATTRIBUTE, Caller
 from fl_chaincode.memory import MemoryLedger
 from fl_chaincode.records import FINISHED, Head, Model, Task
@@ -53,7 +53,7 @@ def study(
     """
     tables = tables_of([patients(site) for site in range(3)], schema(text))
     terms = counted(tables) if first or kind == "trees" else told_in_threes(tables)
-    terms = replace(terms, plan=Plan("What differs?", about=about)) if about else terms
+    terms = replace(terms, plan=AnalysisPlan("What differs?", about=about)) if about else terms
     if first:
         from fabric_fl.analyses.registry import study_class
 

@@ -11,7 +11,7 @@ import numpy as np
 
 from fabric_fl.aggregation.masking.keys import MaskingKey
 from fabric_fl.analyses.linked.mpc import Exchange, Received, writers
-from fabric_fl.analyses.linked.party import HolderInput, Outcome, Party, PartyRound, Plan
+from fabric_fl.analyses.linked.party import HolderInput, LinkedPlan, Party, PartyOutcome, PartyRound
 
 OPENED = "5e" * 32
 NAMES = ("OrgA", "OrgB", "OrgC", "OrgD")
@@ -34,7 +34,7 @@ class Meeting:
         read: By exchange and name, which seats have read a message.
     """
 
-    plan: Plan
+    plan: LinkedPlan
     brought: Mapping[str, HolderInput]
     keys: Sequence[MaskingKey] = field(default_factory=keys)
     messages: dict[int, dict[str, bytes]] = field(default_factory=dict)
@@ -45,7 +45,7 @@ class Meeting:
         seating = PartyRound("joint", 1, OPENED, NAMES, me)
         return Party(self.plan, seating, self.keys[me], publics, self.brought.get(NAMES[me]))
 
-    def run(self) -> list[Outcome]:
+    def run(self) -> list[PartyOutcome]:
         """Run all four to the end."""
         steps = [self.seat(me).run() for me in range(4)]
         exchanges = [next(step) for step in steps]
@@ -89,7 +89,7 @@ def brought(columns: Sequence[Any], people: Sequence[int], words: Callable[[int]
     return HolderInput([made(person) for person in people], chosen.view(np.uint64))
 
 
-def totals(outcomes: Sequence[Outcome]) -> dict[str, Any]:
+def totals(outcomes: Sequence[PartyOutcome]) -> dict[str, Any]:
     """Return what the published pieces add up to, by name, signed."""
     pieces = {name: piece for outcome in outcomes for name, piece in outcome.pieces.items()}
     opened: dict[str, Any] = {}

@@ -12,7 +12,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.network import Consortium, lifecycle
 from fabric_fl.network.directory import Home
 from fabric_fl.network.membership.members import Members
-from fabric_fl.network.plan import Plan, save
+from fabric_fl.network.plan import NetworkPlan, save
 from hlf.devnet.identity import Organization
 
 
@@ -27,7 +27,7 @@ class Pilot:
     def __init__(self, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
         self.home = Home.at(folder / ".network")
         self.home.root.mkdir(parents=True)
-        self.plan = Plan("devnet", Consortium.default(3))
+        self.plan = NetworkPlan("devnet", Consortium.default(3))
         save(self.home, self.plan, self.plan)
         monkeypatch.setattr(lifecycle, "up", self._up)
 

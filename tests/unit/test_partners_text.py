@@ -27,7 +27,7 @@ from fabric_fl.analyses.registry import new_study
 from fabric_fl.blobs import BlobStore
 from fabric_fl.cli.support.live_output import LiveLines
 from fabric_fl.cli.support.logs import TextFormatter
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.formats.export import csv_line
 from fabric_fl.data.population import Population
 from fabric_fl.errors import FabricFLError
@@ -96,7 +96,7 @@ def analysis():
     ]
     frames = [patients(site).rename(columns={"age": column, "diabetes": target}) for site in range(3)]
     tables = tables_of(frames, schema(json.dumps({"columns": columns, "target": target})))
-    plan = Plan(
+    plan = AnalysisPlan(
         marked("QUESTION", IN_NAMES),
         message=marked("MESSAGE", IN_NAMES),
         population=Population("ward", marked("POPULATION", IN_NAMES)),

@@ -39,7 +39,7 @@ from fabric_fl.aggregation.masking import self_test
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate, shared_shifts
-from fabric_fl.aggregation.masking.sums import Group, masked_group
+from fabric_fl.aggregation.masking.sums import GroupMean, masked_group
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fabric_fl.aggregation.narrowing import packed_update, quantised_values
 from fl_chaincode import hashes
@@ -181,7 +181,7 @@ def _masked_round(number: int, examples: tuple[int, ...], bound: int, opened: st
             }
         )
     mean = np.empty(6, np.int32)
-    if not Group(examples, bound).mean(np.array(rows), mean):
+    if not GroupMean(examples, bound).mean(np.array(rows), mean):
         raise ValueError("the group's sum is refused")
     facts = {"round": number, "base": "ab" * 32, "f": F, "bound": bound, "shift": weighing.shift, "members": members}
     facts |= {"opened": opened} if opened else {}

@@ -31,7 +31,7 @@ def scale_shift(num_examples: int, bound: int) -> int:
     return max(0, (num_examples * bound).bit_length() - _SUM_BITS)
 
 
-class Group:
+class GroupMean:
     """Compute the mean update of one masking group from its members' masked updates.
 
     Args:
@@ -79,7 +79,7 @@ class NarrowGroup:
         wide: Computes the mean of wide values, which keep all their bits.
     """
 
-    def __init__(self, shifts: Sequence[npt.NDArray[np.int16]], layout: Layout, bound: int, wide: Group) -> None:
+    def __init__(self, shifts: Sequence[npt.NDArray[np.int16]], layout: Layout, bound: int, wide: GroupMean) -> None:
         self._wide = wide
         self._shifts = np.clip(shifts[0], 0, MAX_NARROW_SHIFT).astype(np.int32)
         self._is_agreed = all(np.array_equal(own, self._shifts) for own in shifts)  # False if one is out of range
@@ -87,7 +87,7 @@ class NarrowGroup:
         self._edges = np.array(layout.offsets)
 
     def mean(self, rows: Quantised, update: Quantised, start: int = 0) -> bool:
-        """Write the group's mean update into `update`, and return whether it is valid, as `Group.mean` does."""
+        """Write the group's mean update into `update`, and return whether it is valid, as `GroupMean.mean` does."""
         if rows.dtype == np.int64:
             return self._is_agreed and self._wide.mean(rows, update)
         total = np.add.reduce(rows, axis=0, dtype=np.int32).astype(np.int16)  # the masks cancel modulo 2^16
@@ -102,8 +102,8 @@ class NarrowGroup:
 
 def masked_group(
     num_examples: Sequence[int], shifts: Sequence[npt.NDArray[np.int16] | None], layout: Layout, bound: int
-) -> Group | NarrowGroup:
+) -> GroupMean | NarrowGroup:
     """Return what computes a group's mean update, given its members' weights and the `shifts` of their readers."""
     stated = [own for own in shifts if own is not None]
-    group = Group(num_examples, bound)
+    group = GroupMean(num_examples, bound)
     return NarrowGroup(stated, layout, bound, group) if stated else group

@@ -12,7 +12,7 @@ import numpy as np
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.linked.errors import CrossingError
-from fabric_fl.analyses.linked.party import HolderInput, Plan
+from fabric_fl.analyses.linked.party import HolderInput, LinkedPlan
 from fabric_fl.analyses.linked.record_linkage import Key, normalise
 from fabric_fl.analyses.linked.regressions import cannot_fit_error, singles_out
 from fabric_fl.analyses.options import Options
@@ -83,9 +83,9 @@ class LinkedDesign:
         return tuple(_BITS[self.kind] * is_scaled for is_scaled in (*scaled, self.kind == LINEAR))
 
     @property
-    def plan(self) -> Plan:
+    def plan(self) -> LinkedPlan:
         """Return the linked regression's public layout: each column's holder and precision, and the record limits."""
-        return Plan(
+        return LinkedPlan(
             is_logistic=self.kind == LOGISTIC,
             owners=self.owners,
             bits=self.bits,

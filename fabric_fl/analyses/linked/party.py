@@ -62,11 +62,11 @@ _REACH, _PERIOD, _ROOM = 64, 32, 12
 """The largest allowed bound on |x·β|; the Fourier series' first half period; and its margin over that bound."""
 _USUAL_STEPS = 8  # for the progress text only
 
-Steps = Generator[Exchange, Received, "Outcome"]
+Steps = Generator[Exchange, Received, "PartyOutcome"]
 
 
 @dataclass(frozen=True)
-class Plan:
+class LinkedPlan:
     """The public layout of a linked regression, which all four parties of its secure computation know.
 
     Attributes:
@@ -135,7 +135,7 @@ class HolderInput:
 
 
 @dataclass(frozen=True)
-class Outcome:
+class PartyOutcome:
     """What one party publishes in its update when a linked regression's secure computation ends.
 
     Attributes:
@@ -160,7 +160,7 @@ class Party:
 
     def __init__(
         self,
-        plan: Plan,
+        plan: LinkedPlan,
         party_round: PartyRound,
         key: MaskingKey,
         publics: Mapping[str, str],
@@ -202,9 +202,9 @@ class Party:
         sums = exchange.open("sums", (width, width), product_terms(columns, columns))
         yield from self._reveal(exchange, "sums")
         if not self._plan.is_logistic:
-            return Outcome(self._pieces, None)
+            return PartyOutcome(self._pieces, None)
         beta = yield from self._fit(Products(signed(sums), (0, *self._plan.bits)), columns)
-        return Outcome(self._pieces, beta)
+        return PartyOutcome(self._pieces, beta)
 
     def _new_exchange(self, progress: str = "") -> Exchange:
         """Return the next numbered communication step of the protocol, still without messages."""

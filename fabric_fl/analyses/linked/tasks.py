@@ -11,7 +11,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.linked.columns import LinkedDesign
 from fabric_fl.analyses.linked.mpc import PARTIES
 from fabric_fl.analyses.linked.record_linkage import records_in
-from fabric_fl.analyses.linked.report import Layout
+from fabric_fl.analyses.linked.report import TotalsLayout
 from fabric_fl.data.spec import DataSpec
 from fl_chaincode.records import Round, Task
 from fl_chaincode.training.mpc_messages import party_order
@@ -38,7 +38,7 @@ def pieces_of(task: Task, round_: Round) -> Mapping[str, Mapping[str, int]]:
     if task.crossing is None or len(round_.selected) != len(PARTIES):
         return {}
     design = design_of(task.model.kind, task.model.architecture, task.data)
-    shapes = {name: math.prod(shape) for name, shape in Layout.of(design).shapes.items()}
+    shapes = {name: math.prod(shape) for name, shape in TotalsLayout.of(design).shapes.items()}
     return {who: dict(pieces_at(party, shapes)) for party, who in enumerate(party_order(round_))}
 
 

@@ -10,7 +10,7 @@ from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.kinds.regressions import SAME_LENGTH_QUESTION
 from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.data import DataSpec, ReadingOptions
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.mapping.replies import apply_replies, by_kind
 from fabric_fl.data.options import reading_of
 from fabric_fl.data.schema import Column, Number
@@ -118,7 +118,7 @@ class QuestionForm:
 
         Answers that the earlier question's plan does not record are left empty, so the analyst is asked again.
         """
-        schema, plan = terms.schema, terms.plan or Plan("")
+        schema, plan = terms.schema, terms.plan or AnalysisPlan("")
         names = {column.name: next(iter(column.aliases), column.name) for column in schema.columns}
         kind = NEXT if plan.predicts else WHO if plan.model.get("kind") == "summary" else ALONG
         spans = {names[each.name]: dates for each in schema.columns if (dates := _dates(each))}
@@ -206,7 +206,7 @@ def _dates(column: Column) -> tuple[str, str] | None:
     return None
 
 
-def _design(terms: DataSpec, plan: Plan) -> dict[str, str]:
+def _design(terms: DataSpec, plan: AnalysisPlan) -> dict[str, str]:
     """Return a plan's yes-no answers to the study-design questions, keyed by each question's text."""
     options = {name: value for name, value in plan.model.items() if name != "kind"}
     try:

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.analyses.findings import Comparison, Estimate, Group
+from fabric_fl.analyses.findings import Comparison, Estimate, LevelOutcome
 from fabric_fl.analyses.regression.column_selection import BASE, KEPT, Design, Verdicts
 from fabric_fl.analyses.regression.design_matrix import Factor, Float64, Predictors, Term, level_name, levels
 from fabric_fl.analyses.stats.inference import as_ratio, wald, with_interval
@@ -110,10 +110,10 @@ class ComparedColumn:
         values = [math.prod(setting.value(f) for f in term.factors if f.column == self.column) for term in terms]
         return places, Predictors(tuple(rest)).matrix(table) * values - Predictors(tuple(terms)).matrix(table)
 
-    def named(self, estimates: Sequence[Estimate]) -> tuple[Group, ...]:
-        """Pair each compared level or value with its estimate, as `Group` objects."""
+    def named(self, estimates: Sequence[Estimate]) -> tuple[LevelOutcome, ...]:
+        """Pair each compared level or value with its estimate, as `LevelOutcome` objects."""
         pairs = zip(self.settings, estimates, strict=True)
-        return tuple(Group(setting.level, setting.number, estimate) for setting, estimate in pairs)
+        return tuple(LevelOutcome(setting.level, setting.number, estimate) for setting, estimate in pairs)
 
 
 def max_settings(column: Column | None) -> int:

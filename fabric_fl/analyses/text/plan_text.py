@@ -9,7 +9,7 @@ from fabric_fl.analyses.findings import Time
 from fabric_fl.analyses.kinds.sentences import duration
 from fabric_fl.analyses.stats.sequential_testing import Look
 from fabric_fl.analyses.text.headline import analysis_in
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.labels import as_words, had_none
 from fabric_fl.data.parsing.units import SECONDS
 from fabric_fl.data.schema import Category, Column, Number, Schema, YesNo
@@ -26,7 +26,7 @@ def plan_clauses(task: Task) -> tuple[str, ...]:
     The clauses refer to organisations by MSP ID. The function `named` replaces these IDs by names.
     """
     terms = terms_of(task.data)
-    return () if terms is None else tuple(_all_plan_clauses(task, terms, terms.plan or Plan("")))
+    return () if terms is None else tuple(_all_plan_clauses(task, terms, terms.plan or AnalysisPlan("")))
 
 
 def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
@@ -44,12 +44,12 @@ def dropped_clauses(earlier: Task, correction: Task) -> tuple[str, ...]:
     return tuple(clause for clause in clauses(earlier) if clause not in kept)
 
 
-def correction_clause(plan: Plan) -> str:
+def correction_clause(plan: AnalysisPlan) -> str:
     """Return a clause that names the question which a plan corrects; "" if it corrects none."""
     return plan.replaces and f"this is a correction of the question {plan.replaces}, whose result may be known already"
 
 
-def horizon_clause(terms: DataSpec, plan: Plan) -> str:
+def horizon_clause(terms: DataSpec, plan: AnalysisPlan) -> str:
     """Return a clause that says when risks are compared; "" unless the outcome is a time to an event."""
     time = next((column for column in terms.schema.columns if column.name == plan.model.get("time")), None)
     if not isinstance(time, Number) or plan.model.get("kind") not in ("cox", "survival"):
@@ -70,7 +70,7 @@ def _in_round_units(time: float, unit: str) -> Time:
     return Time(time, time, unit)
 
 
-def _all_plan_clauses(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
+def _all_plan_clauses(task: Task, terms: DataSpec, plan: AnalysisPlan) -> Iterator[str]:
     """Yield the clauses of a task's plan, such as who asks what, who is invited and what is computed."""
     schema = terms.schema
     if plan.question:
@@ -94,12 +94,12 @@ def _all_plan_clauses(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
         yield called(task.sponsor) + f" writes: {plan.message}"
 
 
-def _population_clause(plan: Plan) -> Iterator[str]:
+def _population_clause(plan: AnalysisPlan) -> Iterator[str]:
     if plan.population is not None:
         yield f"the population is: {plan.population.name}"
 
 
-def _analysis(task: Task, terms: DataSpec, plan: Plan) -> Iterator[str]:
+def _analysis(task: Task, terms: DataSpec, plan: AnalysisPlan) -> Iterator[str]:
     """Yield the analysis plan's clauses about what is computed, and whether the result may be worded as causal."""
     analysis, kind = analysis_in(task), plan.model.get("kind", task.model.kind)
     yield f"a model of the kind {kind} learns from these columns" if analysis is None else analysis.planned()
@@ -125,7 +125,7 @@ def _example_total(schema: Schema) -> str:
     return f"how many had {as_words(target.name)}" if isinstance(target, YesNo) else "how many there are"
 
 
-def curves_clause(terms: DataSpec, plan: Plan) -> str:
+def curves_clause(terms: DataSpec, plan: AnalysisPlan) -> str:
     """Return the plan's clause about the survival curves that follow the main result."""
     by = f", by {as_words(plan.curves['by'])}" if "by" in plan.curves else ""
     event = had_none(terms.schema.target)

@@ -13,7 +13,7 @@ import click
 _SENTENCE_END = re.compile(r"(?<=\.) (?=[A-Z`])")
 
 
-class Group(click.Group):
+class CommandGroup(click.Group):
     """A command group with headings, whose help does not truncate the commands' summaries.
 
     Args:
@@ -60,7 +60,7 @@ class Group(click.Group):
         below = [
             f"{name} {inner.name}"
             for name in names
-            if isinstance(group := self._named(name), Group) and (inner := group.get_command(ctx, typed))
+            if isinstance(group := self._named(name), CommandGroup) and (inner := group.get_command(ctx, typed))
         ]
         return below or difflib.get_close_matches(typed.lower(), names, n=1)
 

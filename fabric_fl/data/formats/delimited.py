@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, TextIO
 from fabric_fl._util.text import format_bytes
 from fabric_fl.data.clarifications import QUOTED_ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD_ROWS, ROWS_OF_PART, Layout, Multiline, Row
+from fabric_fl.data.formats.source import HEAD_ROWS, ROWS_OF_PART, CellLayout, Multiline, Row
 from fabric_fl.data.parsing.header import header_row
 from fl_device.textfile import (
     BLANKS,
@@ -46,7 +46,7 @@ _SEPARATED = re.compile(r"[;|,]$")  # If cells end like this, spaces are not the
 
 def text_layouts(
     path: Path, encoding: str | None = None, *, any_size: bool = False, by_line: bool = False
-) -> list[Layout]:
+) -> list[CellLayout]:
     """Return the candidate ways (layouts) to split a text file into cells, one for each likely separator.
 
     Args:
@@ -70,7 +70,7 @@ def text_layouts(
     note = encoding_warning(guess)
     damage = _zero_bytes_warnings(_Text(path, chosen, ",", by_line))
     notes = damage if note is None else (note, *damage)
-    layouts: list[Layout] = []
+    layouts: list[CellLayout] = []
     errors: list[TableError] = []
     for name, separator in _SEPARATORS.items():
         text = _Text(path, chosen, separator, by_line)
@@ -87,7 +87,7 @@ def text_layouts(
                 head, rows = [["", *head[0]], *head[1:]], partial(_with_row_name_header, rows)
             exact = separator == BLANKS
             layouts.append(
-                Layout(
+                CellLayout(
                     f"a text with {name}",
                     head,
                     rows,
@@ -118,7 +118,7 @@ def _zero_bytes_warnings(text: _Text) -> tuple[str, ...]:
     )
 
 
-def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:
+def _drop_false_space_layout(layouts: list[CellLayout]) -> list[CellLayout]:
     """Remove "split at spaces" from the candidate ways to split a text file, if another separator is more likely.
 
     That is so if splitting at tabs gives a header row, or if another separator does and splitting at spaces gives rows
@@ -130,7 +130,7 @@ def _drop_false_space_layout(layouts: list[Layout]) -> list[Layout]:
     return [layout for layout in layouts if not (layout.exact and separated) or _rows_match_header_width(layout)]
 
 
-def _rows_match_header_width(layout: Layout) -> bool:
+def _rows_match_header_width(layout: CellLayout) -> bool:
     number = header_row(layout)
     if number is None:
         return False

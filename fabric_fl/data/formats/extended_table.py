@@ -15,7 +15,7 @@ from pathlib import Path
 
 from fabric_fl.data.formats.export import csv_line, write_workbook
 from fabric_fl.data.formats.number_formats import Formatted, formatted_number, shown_text
-from fabric_fl.data.formats.source import Labels, Layout
+from fabric_fl.data.formats.source import CellLayout, Labels
 from fabric_fl.data.parsing.currencies import split_currency
 from fabric_fl.data.parsing.numbers import COMMA, MARKS, POINT, number_in
 from fabric_fl.data.parsing.units import Quantity
@@ -41,7 +41,7 @@ class ExtendedTable:
         decimals: The fewest decimals to which these numbers are rounded. They also keep four significant digits.
     """
 
-    layout: Layout
+    layout: CellLayout
     header: int
     table: Table
     columns: Mapping[str, Sequence[float]]

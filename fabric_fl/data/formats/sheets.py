@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import islice
 
-from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS, Question
+from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS, Clarification
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, Skipped
+from fabric_fl.data.formats.source import HEAD_ROWS, CellLayout, Row, Skipped
 from fabric_fl.data.parsing.header import distinct_names, headed_layout, header_row
 from fabric_fl.data.words import heading
 
@@ -16,20 +16,22 @@ _MARKS = {HIDDEN_ROWS: "hidden in the sheet, by hand or by a filter", STRUCK_ROW
 _ABOVE = Skipped("")  # Replaces a title or header row of a later sheet.
 
 
-def sheet_question(names: Sequence[str], assumed: str = "") -> Question:
+def sheet_question(names: Sequence[str], assumed: str = "") -> Clarification:
     """Build the question that asks a workbook's owner which of several sheets with the same columns to read."""
     choices = {ALL_SHEETS: "all of these sheets are read as one table"}
     choices |= {name: f"only the sheet {name} is read" for name in names}
-    return Question(f"{len(names)} sheets have these columns. Which should be read?", "", choices, "sheet", assumed)
+    return Clarification(
+        f"{len(names)} sheets have these columns. Which should be read?", "", choices, "sheet", assumed
+    )
 
 
-def marked_rows_question(key: str, marked: int, rows: int) -> Question:
+def marked_rows_question(key: str, marked: int, rows: int) -> Clarification:
     """Build the question that asks a workbook's owner whether to exclude a sheet's hidden or struck-out rows."""
     text = f"{marked:,} of {rows:,} rows are {_MARKS[key]}. Should they be excluded?"
-    return Question.of(key, text, assumed="include")
+    return Clarification.of(key, text, assumed="include")
 
 
-def similar_sheets(layouts: Sequence[Layout]) -> list[Layout]:
+def similar_sheets(layouts: Sequence[CellLayout]) -> list[CellLayout]:
     """Return a workbook's widest sheet and every sheet that shares more than half of its headers, one layout each."""
     widest = set(_header_positions(headed_layout(layouts)[0]))
     like = [
@@ -40,7 +42,7 @@ def similar_sheets(layouts: Sequence[Layout]) -> list[Layout]:
     ]
 
 
-def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
+def joined_sheets(layouts: Sequence[CellLayout], *, is_chosen: bool) -> CellLayout:
     """Return one table of the sheets that have the same columns, in any order. Rows are numbered continuously.
 
     Args:
@@ -102,7 +104,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
         start += sum(1 for _ in sheet.rows())
     notes.insert(0, f"{len(sheets)} sheets are read as one table: {', '.join(starts)}")
     notes += [f"the sheet {name} has other columns, and is not read" for name in others]
-    return Layout(
+    return CellLayout(
         "several sheets",
         list(islice(rows(), HEAD_ROWS)),
         rows,
@@ -115,7 +117,7 @@ def joined_sheets(layouts: Sequence[Layout], *, is_chosen: bool) -> Layout:
     )
 
 
-def _header_positions(layout: Layout) -> dict[str, int]:
+def _header_positions(layout: CellLayout) -> dict[str, int]:
     number = header_row(layout)
     names = [] if number is None else distinct_names(layout.head[number])
     return {heading(name): position for position, name in enumerate(names) if heading(name)}

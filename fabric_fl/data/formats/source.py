@@ -1,4 +1,4 @@
-"""A common view (`Layout`) of a workbook's sheet, a text file, a DataFrame or a database cursor as rows of cells.
+"""A common view (`CellLayout`) of a workbook's sheet, a text file, a DataFrame or a database cursor as rows of cells.
 
 Rows are read a block (`RowBlock`) at a time, and transposed into columns.
 """
@@ -79,7 +79,7 @@ class Text(Protocol):
 
 
 @dataclass(frozen=True)
-class Layout:
+class CellLayout:
     """One way to read a file, a sheet, a DataFrame or a cursor as rows of cells, such as splitting a text at commas.
 
     The rows can be read repeatedly, except those of a cursor.
@@ -134,7 +134,7 @@ class Layout:
         return self.name == "a text with semicolons"
 
 
-def frame_layout(data: Any) -> Layout | None:
+def frame_layout(data: Any) -> CellLayout | None:
     """Wrap a pandas or polars DataFrame, or a database cursor, as rows of cells; return None for other data."""
     if is_frame(data):
         header: Row = [str(name) for name in data.columns]
@@ -144,12 +144,12 @@ def frame_layout(data: Any) -> Layout | None:
     return None
 
 
-def _layout_with_header(name: str, header: Row, data: Any) -> Layout:
+def _layout_with_header(name: str, header: Row, data: Any) -> CellLayout:
 
     def rows() -> Iterator[Row]:
         return chain([header], map(_native_row, _iter_frame_or_cursor_rows(data)))
 
-    return Layout(name, [header], rows, first=0, explicit=True)
+    return CellLayout(name, [header], rows, first=0, explicit=True)
 
 
 def _iter_frame_or_cursor_rows(data: Any) -> Iterator[Any]:

@@ -13,7 +13,7 @@ from xml.parsers import expat
 
 from fabric_fl.data.clarifications import ALL_SHEETS, HIDDEN_ROWS, STRUCK_ROWS
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, Skipped
+from fabric_fl.data.formats.source import HEAD_ROWS, CellLayout, Row, Skipped
 from fabric_fl.data.formats.workbook_styles import Appearance, TooLargeError, appearances
 from fabric_fl.data.parsing.header import header_row
 from fabric_fl.data.parsing.units import Quantity, is_common_unit
@@ -33,8 +33,8 @@ def is_workbook(start: bytes) -> bool:
     return start.startswith((b"PK\x03\x04", _OLE))
 
 
-def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection[str] = ()) -> list[Layout]:
-    """Open a workbook, and return a `Layout` (rows of cells) for each visible sheet, or for each sheet in `wanted`.
+def sheet_layouts(path: Path, wanted: str | None = None, *, excluded: Collection[str] = ()) -> list[CellLayout]:
+    """Open a workbook, and return a `CellLayout` (rows of cells) for each visible sheet, or for each sheet in `wanted`.
 
     Args:
         path: The workbook.
@@ -83,7 +83,7 @@ class _Sheet:
         self._left = sheet.start[1] if sheet.start is not None else 0  # empty columns before the table are not read
         head = list(islice(self._raw_rows(), HEAD_ROWS))
         first = (
-            header_row(Layout("", head, self._raw_rows)) or 0
+            header_row(CellLayout("", head, self._raw_rows)) or 0
         ) + 1  # Merged and hidden cells are handled only below the header.
         end = sheet.end[0] + 1 if sheet.end is not None else 0
         hidden = {row for rows in seen.hidden_rows for row in range(max(rows.start, first), min(rows.stop, end))}
@@ -96,9 +96,9 @@ class _Sheet:
             if first <= rows.start < rows.stop - 1 and 0 <= column - self._left < sheet.width:
                 self._merged[column - self._left].append(range(rows.start + 1, min(rows.stop, end)))
 
-    def layout(self, path: Path, name: str) -> Layout:
-        """Return the sheet as a `Layout`, whose row numbers count from 1, while this class's indices count from 0."""
-        return Layout(
+    def layout(self, path: Path, name: str) -> CellLayout:
+        """Return the sheet as a `CellLayout`, whose rows count from 1, while this class's indices count from 0."""
+        return CellLayout(
             f"the sheet {name}",
             list(islice(self._displayed_rows(), HEAD_ROWS)),
             self._displayed_rows,

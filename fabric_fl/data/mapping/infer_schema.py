@@ -23,7 +23,7 @@ import yaml
 from fabric_fl.data.clarifications import ROWS
 from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.sheets import marked_rows_question, sheet_question, similar_sheets
-from fabric_fl.data.formats.source import HEAD_ROWS, Layout, Row, RowBlock, columns_of
+from fabric_fl.data.formats.source import HEAD_ROWS, CellLayout, Row, RowBlock, columns_of
 from fabric_fl.data.mapping.cell_counts import CellCounts
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
@@ -718,7 +718,7 @@ class _TableProfile:
         sample: By name, a column's cells in some of the records.
     """
 
-    layout: Layout
+    layout: CellLayout
     header: Row
     names: list[str]
     cells: list[_ColumnProfile]

@@ -24,7 +24,7 @@ from fabric_fl.data.parsing.numbers import MARKS, NumberCells
 from fabric_fl.data.parsing.units import conversions, split_ending, unit_in, without_unit
 from fabric_fl.data.quality.plausible_ranges import same_measure
 from fabric_fl.data.reader import layouts_of
-from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
+from fabric_fl.data.schema import Category, Column, GroupColumn, Number, YesNo
 from fabric_fl.data.words import NOTHING, heading, word_of
 
 _SAMPLED_ROWS = 500
@@ -185,7 +185,7 @@ def _value_score(column: Column, own: ColumnSample) -> float:
     if isinstance(column, Number):
         unit, _ = unit_in(own.header, conversions(column))
         return max(_number_score(column, own.given, unit, mark) for mark in MARKS)
-    if isinstance(column, Group):
+    if isinstance(column, GroupColumn):
         return 0.5
     assert isinstance(column, YesNo | Category)
     known = words_of(column)

@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
-from fabric_fl.data.clarifications import Question
+from fabric_fl.data.clarifications import Clarification
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.schema import SPANS, Category, Column, Number, YesNo
 
@@ -67,8 +67,8 @@ class OpenQuestion:
         return f"need-{zlib.crc32(f'{self.field} {self.text}'.encode()):x}"
 
     @classmethod
-    def of(cls, question: Question, column: str = "") -> OpenQuestion:
-        """Convert a `Question` from the table reader into an `OpenQuestion` with a form field and its choices."""
+    def of(cls, question: Clarification, column: str = "") -> OpenQuestion:
+        """Convert a `Clarification` from the table reader into an `OpenQuestion` with a form field and its choices."""
         is_unit = question.option == "unit"
         options = [Option(answer, answer if is_unit else meaning) for answer, meaning in question.choices.items()]
         name = f"{question.option}.{question.key}" if question.key else question.option

@@ -13,7 +13,7 @@ from pathlib import Path
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import LIMITS, SIGNS, UNIT, UNITS, Question
+from fabric_fl.data.clarifications import LIMITS, SIGNS, UNIT, UNITS, Clarification
 from fabric_fl.data.errors import Problem
 from fabric_fl.data.formats.column_buffer import ColumnBuffer, new_buffer
 from fabric_fl.data.formats.source import Columns, Row, RowBlock, TypedCells
@@ -30,7 +30,7 @@ from fabric_fl.data.parsing.units import is_common_unit
 from fabric_fl.data.quality.mixed_formats import MixedFormats
 from fabric_fl.data.quality.outliers import atypical, code_questions, unit_question
 from fabric_fl.data.quality.rounding_loss import RoundingLoss
-from fabric_fl.data.schema import Category, Column, Group, Number, YesNo
+from fabric_fl.data.schema import Category, Column, GroupColumn, Number, YesNo
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.subject_ids import GARBLED_ID, GroupCells
 from fabric_fl.data.values import Block, Integers, missing_in
@@ -156,7 +156,7 @@ class ColumnParser:
             self._dates, self.open = DateCells(column, words, headers, options), DATES
         elif isinstance(column, YesNo | Category):
             self._words = WordCells(column, words, said, self._listed)
-        elif isinstance(column, Group):
+        elif isinstance(column, GroupColumn):
             self._words = self.group_cells = GroupCells(words, guessed_encoding)
         else:
             raise TypeError(f"nothing reads the cells of a column of the kind {column.kind}")
@@ -263,7 +263,7 @@ class ColumnParser:
             fault = self._listed.fault(cell, other_word_option(self.column), is_text=self._is_text)
             return Problem.in_cell(row, name, cell, fault)
         if reader is None:
-            faults = {YesNo.kind: "is neither yes nor no", Group.kind: ROUNDED}
+            faults = {YesNo.kind: "is neither yes nor no", GroupColumn.kind: ROUNDED}
             return Problem.in_cell(row, name, cell, faults.get(self.column.kind, "is not one of the levels"))
         if (question := reader.question(cell)) is not None:
             return Problem(f"row {row}, {name}: {question.sentence}", cell, name, row, question)
@@ -287,7 +287,7 @@ class ColumnParser:
             return None
         return Problem(f"{self.column.name}: {NO_LEVEL}") if self._words.has_only_foreign_words(values) else None
 
-    def questions(self, reading: str, values: Integers | None) -> Iterator[Question | None]:
+    def questions(self, reading: str, values: Integers | None) -> Iterator[Clarification | None]:
         """Yield questions to the table's owner about cells that can be parsed, but may have been misunderstood.
 
         The questions concern swapped days and months, time zones, percentages, units, and codes such as 999 or NA for a
@@ -303,7 +303,7 @@ class ColumnParser:
         if isinstance(self.column, Category):
             for word in sorted(self.candidates[NOTHING].placeholders - self._answers.keys()):
                 text = f"{self.column.name}: no level is called “{word}”. Does it stand for a missing value?"
-                yield Question.of(f"{self.column.name}:{word}", text, assumed="other")
+                yield Clarification.of(f"{self.column.name}:{word}", text, assumed="other")
         if self.numbers is None or self.place is None or not isinstance(self.column, Number):
             return
         numbers, is_confirmed = self.numbers, UNIT in self._answers
@@ -326,7 +326,7 @@ class ColumnParser:
         sentence = atypical(self.column, values) if self._unit and isinstance(self.column, Number) else None
         return sentence and f"{sentence}. Check that they are really in {self._unit}"
 
-    def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Question | None:
+    def _unknown_unit(self, column: Number, numbers: NumberCells, place: Place) -> Clarification | None:
         """Return a question to the table's owner if this column is in a unit that cannot be converted; else None.
 
         The question asks whether the numbers can be used without conversion. If the unit certainly differs from the
@@ -352,7 +352,7 @@ class ColumnParser:
             f"{column.name}: {cause}, and {known}. If that is another unit, convert the values in your file, or ask "
             "the task's creator to add the unit. Can the numbers be used as they are?"
         )
-        return Question.of(f"{column.name}:{UNIT}", text, assumed="" if is_certain else "same")
+        return Clarification.of(f"{column.name}:{UNIT}", text, assumed="" if is_certain else "same")
 
 
 def _may_depend_on_mark(numbers: NumberCells, cells: Sequence[object]) -> bool:

@@ -9,7 +9,7 @@ from datetime import date, datetime, timedelta
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import DAY_NUMBERS, ORDER, PARTIAL_DATES, Question
+from fabric_fl.data.clarifications import DAY_NUMBERS, ORDER, PARTIAL_DATES, Clarification
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.time_zones import UtcDays, utc_clock
 from fabric_fl.data.schema import Number
@@ -148,22 +148,22 @@ class DateCells:
             return f"has the {own} first, and the other dates are read with the {other} first: write all in one order"
         return "is not a date, or its century is unclear"
 
-    def question(self, cell: str) -> Question | None:
+    def question(self, cell: str) -> Clarification | None:
         """Return a question whose answer would make an invalid date cell readable, such as a bare year; else None."""
         word, name = without_zeros(with_ascii_digits(folded(cell))), self._column.name
         if _partial_date_code(word) != _MISFIT:
             text = f"Some dates for {name} have only a year, or a year and a month. How should they count?"
-            return Question.of(PARTIAL_DATES, text)
+            return Clarification.of(PARTIAL_DATES, text)
         if _DAY_NUMBER.fullmatch(word) and len(word) > 3 and DAY_NUMBERS not in self._answers:
             text = f"Some dates for {name} are numbers of days, such as 20089. Which program wrote them?"
-            return Question.of(DAY_NUMBERS, text)
+            return Clarification.of(DAY_NUMBERS, text)
         return None
 
-    def zone_questions(self, order: str) -> Iterator[Question | None]:
+    def zone_questions(self, order: str) -> Iterator[Clarification | None]:
         """Yield a question for each column whose times in UTC seem to be local midnights, and None for any other."""
         return (known.utc_days.question() for known in self._known[order])
 
-    def order_questions(self) -> Iterator[Question]:
+    def order_questions(self) -> Iterator[Clarification]:
         """Yield a question for each column in which a spreadsheet seems to have swapped day and month.
 
         Excel with US settings reads 03/04 as 4 March, and leaves 25/04 as text. The sign of this is that every date
@@ -181,7 +181,7 @@ class DateCells:
                     f"In {header}, the dates with a day above 12 are text, and all others are stored as dates. This "
                     "happens when a spreadsheet swaps day and month. Were they swapped?"
                 )
-                yield Question.of(
+                yield Clarification.of(
                     f"{header}:{ORDER}", text, assumed="" if len(stored) >= _MIN_SWAPPED_DATES else "correct"
                 )
 
@@ -385,7 +385,7 @@ def _day_numbers(codes: Codes) -> Codes:
 
 def days_of(
     header: str, cells: Sequence[object], order: str, answers: Mapping[str, str], *, is_order_given: bool
-) -> tuple[list[str], Question | None]:
+) -> tuple[list[str], Clarification | None]:
     """Return a column's dates as ISO text such as 1980-12-31, and any question about their time zone.
 
     The text is "" if a date is missing, invalid or has a two-digit year. If the table's owner has named the order

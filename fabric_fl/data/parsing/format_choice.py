@@ -6,13 +6,13 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fabric_fl.data.clarifications import Question
+from fabric_fl.data.clarifications import Clarification
 from fabric_fl.data.errors import OpenQuestionError, TableError
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.column_parser import DATES, DECIMAL, READINGS, ColumnCandidate, ColumnParser
 from fabric_fl.data.parsing.dates import ORDERS, YEAR_FIRST
 from fabric_fl.data.parsing.numbers import MARKS
-from fabric_fl.data.read_report import Findings
+from fabric_fl.data.read_report import TableFindings
 
 _MAX_EXTRA_MISFITS = 100  # A candidate format is dropped once it has this many more invalid cells than the best one.
 _ANSWERS = {
@@ -59,7 +59,7 @@ class FormatChoice:
         is_better = parser.candidates[best].misfits < parser.candidates[other].misfits
         return best if is_better and best in parser.sufficient_marks else None
 
-    def settle(self, findings: Findings) -> None:
+    def settle(self, findings: TableFindings) -> None:
         """Choose the file's formats, which are then first in each list of `possible`; raise if that is ambiguous."""
         self.drop_worse(1)
         self._settle_year_first(findings)
@@ -83,7 +83,7 @@ class FormatChoice:
                 for given_up in parser.candidates.keys() - set(self.readings(parser)):
                     del parser.candidates[given_up]
 
-    def _settle_year_first(self, findings: Findings) -> None:
+    def _settle_year_first(self, findings: TableFindings) -> None:
         """Choose the order for dates like 24-01-30, preferring year-last if it fits as well as year-first.
 
         If the two orders give different values in a column, record a question to the table's owner.
@@ -97,7 +97,7 @@ class FormatChoice:
                 name = parser.column.name
                 text = f"{name}: the years have two digits, and could also come first. How is 24-01-30 meant?"
                 choices = {first: "the year is last", YEAR_FIRST: "the year is first"}
-                findings.ask(Question(text, "", choices, DATES, first))
+                findings.ask(Clarification(text, "", choices, DATES, first))
 
     def _reject_ambiguous_format(self) -> None:
         """Raise an error if two decimal marks or date orders both fit the file and give different values."""
@@ -138,7 +138,7 @@ def _ambiguity_error(column: str, question: str, row: int = 0) -> TableError:
         DATES: ("is the day or the month first?", " or ".join(ORDERS)),
     }[question]
     remedy = f"Say which: --{question} {answers}."
-    open_question = Question(f"{where}: {open_}", "", _ANSWERS[question], question)
+    open_question = Clarification(f"{where}: {open_}", "", _ANSWERS[question], question)
     return OpenQuestionError(f"{where}: {open_} Both are plausible", open_question, remedy, column)
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from fabric_fl.data.clarifications import UNIT
 from fabric_fl.data.errors import TableError
-from fabric_fl.data.formats.source import Labels, Layout, Row
+from fabric_fl.data.formats.source import CellLayout, Labels, Row
 from fabric_fl.data.options import ReadingOptions, mapping_targets
 from fabric_fl.data.parsing.dates import is_date
 from fabric_fl.data.parsing.header_units import OtherUnit, is_unit, unit_of_header
@@ -296,7 +296,7 @@ def unit_columns(header: Row, records: Sequence[Row]) -> dict[int, int]:
     return matched
 
 
-def header_row(layout: Layout) -> int | None:
+def header_row(layout: CellLayout) -> int | None:
     """Return the index of the first row that looks like a header, without using a schema; None if none does."""
     most = max((len(_non_empty_cells(row)) for row in layout.head), default=0)
     for number, row in enumerate(layout.head[:1] if layout.explicit else layout.head):
@@ -308,7 +308,7 @@ def header_row(layout: Layout) -> int | None:
     return None
 
 
-def header_variants(layout: Layout) -> list[Layout]:
+def header_variants(layout: CellLayout) -> list[CellLayout]:
     """Return the table once for each plausible interpretation of its header rows, the likeliest first.
 
     The header may be one row, two rows that together give the names, or one row followed by rows of descriptions that
@@ -349,7 +349,7 @@ def _are_labels(row: Row, header: Row, records: Sequence[Row]) -> bool:
     return len(above_numbers) > 1 and are_phrases and len({*words}) == len(words) and " " in "".join(above_numbers)
 
 
-def _with_two_header_rows(layout: Layout) -> Layout | None:
+def _with_two_header_rows(layout: CellLayout) -> CellLayout | None:
     """Return the table with a two-row header joined into names such as "Glucose month 6"; None if it has none."""
     single = header_row(layout)
     for number, (top, bottom) in enumerate(zip(layout.head, layout.head[1:], strict=False)):
@@ -387,8 +387,8 @@ def _cell_as_header_name(cell: object) -> str:
     return " ".join(str(cell).split()) if word_of(cell) else ""
 
 
-def _with_replaced_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
-    """Return a copy of a table's `Layout` with some rows replaced. `changed` maps row indices to the new rows."""
+def _with_replaced_rows(layout: CellLayout, changed: Mapping[int, Row]) -> CellLayout:
+    """Return a copy of a table's `CellLayout` with some rows replaced. `changed` maps row indices to the new rows."""
 
     def rows() -> Iterator[Row]:
         source = layout.rows()
@@ -398,7 +398,7 @@ def _with_replaced_rows(layout: Layout, changed: Mapping[int, Row]) -> Layout:
     return replace(layout, head=[changed.get(number, row) for number, row in enumerate(layout.head)], rows=rows)
 
 
-def headed_layout(layouts: Sequence[Layout]) -> tuple[Layout, int]:
+def headed_layout(layouts: Sequence[CellLayout]) -> tuple[CellLayout, int]:
     """Choose among the ways to split a file into cells (`layouts`); return the choice and its header's row index.
 
     The one whose header row has the most names is chosen. Splitting at spaces is the last resort.

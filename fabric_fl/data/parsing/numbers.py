@@ -16,7 +16,7 @@ from fractions import Fraction
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import CLOCK, FLAGS, PERCENT, Question
+from fabric_fl.data.clarifications import CLOCK, FLAGS, PERCENT, Clarification
 from fabric_fl.data.formats.source import TypedCells
 from fabric_fl.data.parsing.currencies import can_be_same, is_currency, split_currency
 from fabric_fl.data.parsing.units import (
@@ -249,7 +249,7 @@ class NumberCells:
         """
         return self._column.unit is None and self._column.decimals < 2 and self._high > self._step
 
-    def percent_question(self) -> Question | None:
+    def percent_question(self) -> Clarification | None:
         """Return a question that asks the table's owner whether a cell "46%" means 46 or 0.46.
 
         The result is None if no cell has a % sign, the owner has answered, or the schema allows only one reading.
@@ -262,7 +262,7 @@ class NumberCells:
         ):
             return None
         text = f"{self._column.name} has cells in per cent, and the schema does not name that unit. What does 46% mean?"
-        return Question.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
+        return Clarification.of(f"{self._column.name}:{PERCENT}", text, assumed="fraction")
 
     def read(self, cells: Sequence[object], mark: str, seen: FirstPass) -> Block:
         """Parse numeric cells into a `Block`: integers (value times 10**decimals) and masks of invalid cells.
@@ -346,14 +346,14 @@ class NumberCells:
         self.has_flags |= value is not None
         return value
 
-    def question(self, cell: str) -> Question | None:
+    def question(self, cell: str) -> Clarification | None:
         """Return a question whose answer would make an invalid numeric cell readable, such as "36:15"; else None."""
         word, name = folded(cell), self._column.name
         if _match_duration(word) and self.can_convert("seconds"):
-            return Question.of(f"{name}:{CLOCK}", f"{name} has times such as 36:15. What are the two parts?")
+            return Clarification.of(f"{name}:{CLOCK}", f"{name} has times such as 36:15. What are the two parts?")
         if without_flag(word) != word and is_number(without_flag(word)) and FLAGS not in self._answers:
             text = f"{name} has numbers with H or L after them. Are these a laboratory's flags for high and low?"
-            return Question.of(f"{name}:{FLAGS}", text)
+            return Clarification.of(f"{name}:{FLAGS}", text)
         return None
 
     def fault(self, cell: str, mark: str) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 
-from fabric_fl.data.clarifications import LIMITS, POSITIVE, SIGNS, UNITS, Question
+from fabric_fl.data.clarifications import LIMITS, POSITIVE, SIGNS, UNITS, Clarification
 from fabric_fl.data.formats.source import Row, RowBlock, TypedCells
 from fabric_fl.data.parsing.currencies import is_currency, split_currency
 from fabric_fl.data.parsing.header import VALUE, Header, distinct_names, unit_columns
@@ -100,7 +100,7 @@ class Qualifiers:
         units = [unit for column, _ in self._read.values() for unit in conversions(column)]
         return not words or any(word in _SIGNS or is_unit(word) or find_unit(word, units) for word in words)
 
-    def questions(self) -> Iterator[Question]:
+    def questions(self) -> Iterator[Clarification]:
         """Yield a question to the table's owner for each column outside the schema that may qualify a numeric column.
 
         Such a column holds units, currencies, debit and credit signs, or comparisons such as <. The question asks
@@ -119,10 +119,10 @@ class Qualifiers:
                 if f"{header}:{kind}" not in self._answers and any(fits(words, column) for column in columns):
                     names = " and ".join(column.name for column in columns)
                     text = f"The column {header} is not read, and has {what}. Do they apply to {names}?"
-                    yield Question.of(f"{header}:{kind}", text, assumed="ignore")
+                    yield Clarification.of(f"{header}:{kind}", text, assumed="ignore")
                     break
 
-    def positive_questions(self, values: Mapping[str, Integers]) -> Iterator[Question]:
+    def positive_questions(self, values: Mapping[str, Integers]) -> Iterator[Clarification]:
         """Yield a question for each amount that may be negative but never is, while an unused column has two values.
 
         That column may hold the signs, in words that `questions` does not know. One value may be an empty cell.
@@ -142,7 +142,7 @@ class Qualifiers:
                     f"each: {', '.join(self._names[position] for position in pairs)}. If one of them says which "
                     "amounts are negative, give these a minus in your file. Are all amounts positive?"
                 )
-                yield Question.of(key, text, assumed="yes")
+                yield Clarification.of(key, text, assumed="yes")
 
     def _has_known_signs(self, column: Number) -> bool:
         return any(

@@ -12,10 +12,19 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.errors import Problem
-from fabric_fl.data.formats.source import ROWS_OF_PART, Columns, Layout, Multiline, Row, RowBlock, Skipped, columns_of
+from fabric_fl.data.formats.source import (
+    ROWS_OF_PART,
+    CellLayout,
+    Columns,
+    Multiline,
+    Row,
+    RowBlock,
+    Skipped,
+    columns_of,
+)
 from fabric_fl.data.parsing.column_parser import ColumnParser
 from fabric_fl.data.quality.row_account import MERGED, RowAccount
-from fabric_fl.data.read_report import Findings
+from fabric_fl.data.read_report import TableFindings
 from fabric_fl.data.words import word_of
 from fl_device.rows import EMPTY
 from hlf.osutil import portability
@@ -44,14 +53,14 @@ class RowSplitter:
         each_by_itself: Whether a row of a wrong width only marks its own record as invalid, instead of the table.
     """
 
-    layout: Layout
+    layout: CellLayout
     rows: Iterator[Row]
     next_number: int
     width: int
     positions: set[int]
     parsers: Sequence[ColumnParser]
     account: RowAccount
-    findings: Findings
+    findings: TableFindings
     each_by_itself: bool
 
     def __post_init__(self) -> None:
@@ -141,11 +150,11 @@ class RowSplitter:
         return np.array([number for number, _ in kept], np.int64), [row for _, row in kept]
 
 
-def _is_large_text_file(layout: Layout) -> bool:
+def _is_large_text_file(layout: CellLayout) -> bool:
     return layout.text is not None and layout.text.size >= _TYPED_BYTES
 
 
-def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
+def _typed_reader(layout: CellLayout, width: int) -> TypedReader | None:
     """Return a polars-based reader for a large text file; None if polars is not installed, or would not help.
 
     Small files, files with one column and computers with little memory use Python's `csv` module instead.
@@ -159,7 +168,7 @@ def _typed_reader(layout: Layout, width: int) -> TypedReader | None:
     return TypedReader(layout.text, width)
 
 
-def _merged_continuation_rows(layout: Layout, positions: set[int]) -> set[int]:
+def _merged_continuation_rows(layout: CellLayout, positions: set[int]) -> set[int]:
     """Return the numbers of the spreadsheet rows that only continue cells merged with the row above.
 
     Only the columns at `positions` are considered. Such rows are not separate records.

@@ -12,7 +12,7 @@ from datetime import UTC, date, datetime, time
 from itertools import islice
 from zoneinfo import ZoneInfo
 
-from fabric_fl.data.clarifications import ZONE, Question, meanings_of
+from fabric_fl.data.clarifications import ZONE, Clarification, meanings_of
 
 _IN_UTC = r"(?:[.,](?P<fraction>[0-9]+))? ?(?P<half>[ap]m)?(?:z| ?utc| ?[+-]00(?::?00)?)"
 _CLOCKS = (
@@ -71,7 +71,7 @@ class UtcDays:
             self._moments[moment] = None
         return moment.date()
 
-    def question(self) -> Question | None:
+    def question(self) -> Clarification | None:
         """Return the question about the zone, if the times so far are midnights of a zone in which days are later."""
         if not self._clocks - {_MIDNIGHT} or len(self._clocks) > _MAX_CLOCKS:
             return None
@@ -84,7 +84,7 @@ class UtcDays:
             f"The times in {self._header} are in UTC, and look like midnights in a zone such as {zone.key}. In UTC, "
             "they are on the day before. In which time zone were these days recorded?"
         )
-        return Question.of(self._key, text, zone.key, "UTC", assumed="UTC")
+        return Clarification.of(self._key, text, zone.key, "UTC", assumed="UTC")
 
     def _fitting_zone(self) -> ZoneInfo | None:
         """Return a zone in which all times are midnights, or else one in which nearly all of the first ones are."""

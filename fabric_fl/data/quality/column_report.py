@@ -10,13 +10,13 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.data.errors import MORE_CELLS, RANGE, Problem
-from fabric_fl.data.formats.source import Layout
+from fabric_fl.data.formats.source import CellLayout
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.parsing.booleans import Meanings
 from fabric_fl.data.parsing.categories import OTHER
 from fabric_fl.data.parsing.column_parser import MAX_TRACKED_MISFITS, NOTHING, ColumnCandidate, ColumnParser
 from fabric_fl.data.parsing.units import offered_units
-from fabric_fl.data.read_report import Findings
+from fabric_fl.data.read_report import TableFindings
 from fabric_fl.data.schema import Category, Number, Schema
 from fabric_fl.data.schemafile import units_of
 from fabric_fl.data.values import Integers, missing_in
@@ -38,9 +38,9 @@ class ColumnReport:
 
     schema: Schema
     options: ReadingOptions
-    layout: Layout
+    layout: CellLayout
     places: npt.NDArray[np.int64]
-    findings: Findings
+    findings: TableFindings
     each_by_itself: bool
 
     def final_values(self, parser: ColumnParser, reading: str) -> Integers:

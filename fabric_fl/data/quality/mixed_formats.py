@@ -7,7 +7,7 @@ from collections.abc import Sequence
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import UNIT, Question
+from fabric_fl.data.clarifications import UNIT, Clarification
 from fabric_fl.data.parsing.currencies import is_currency
 from fabric_fl.data.parsing.numbers import NumberCells
 from fabric_fl.data.parsing.units import Quantity
@@ -35,7 +35,7 @@ class MixedFormats:
                 (int(row) for cell, row in zip(cells, rows, strict=True) if self._is_bare(cell)), 0
             )
 
-    def question(self) -> Question | None:
+    def question(self) -> Clarification | None:
         """Return a question if bare numbers stand among converted ones, and nothing says which unit they have."""
         converted = self._converted_units()
         # A header with % does not settle it: a cell that has lost the format of 46% holds 0.46.
@@ -46,7 +46,7 @@ class MixedFormats:
             f"{self._first_bare_row}. If these mean the same, give all cells that format. Can the numbers without it "
             "be used as they are?"
         )
-        return Question.of(f"{self._name}:{UNIT}", text, assumed="same")
+        return Clarification.of(f"{self._name}:{UNIT}", text, assumed="same")
 
     def doubt(self) -> str | None:
         """Return a warning if the only currency in the formats is not the named one; it may be a computer's default."""

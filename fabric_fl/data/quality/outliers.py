@@ -8,7 +8,7 @@ from fractions import Fraction
 
 import numpy as np
 
-from fabric_fl.data.clarifications import UNIT, Question
+from fabric_fl.data.clarifications import UNIT, Clarification
 from fabric_fl.data.parsing.units import conversions, offered_units
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT, Number
 from fabric_fl.data.values import Integers, missing_in
@@ -24,7 +24,7 @@ _NEIGHBOURS, _PEAK = 5, 5  # A code is `_PEAK` times as frequent as each of `_NE
 
 def code_questions(
     column: Number, values: Integers, steps_of: Callable[[str], int | None], answered: Collection[str]
-) -> Iterator[Question]:
+) -> Iterator[Clarification]:
     """Yield a question to the table's owner for each number, such as 999, that may be a code for a missing value.
 
     A common missing-value code is suspect if it is far from all other values, or is far more frequent.
@@ -51,7 +51,7 @@ def code_questions(
         if code not in answered and _looks_like_missing_code(code, steps, count, numbers[is_other], counts[is_other]):
             share = f"{np.count_nonzero(values == steps):,} of {np.count_nonzero(values != missing_in(values)):,}"
             text = f"{column.name}: {share} values are exactly {code}. Does {code} mean that the value is missing?"
-            yield Question.of(f"{column.name}:{code}", text, assumed="value")
+            yield Clarification.of(f"{column.name}:{code}", text, assumed="value")
 
 
 def _looks_like_missing_code(code: str, steps: int, count: int, others: Integers, counts: Integers) -> bool:
@@ -101,7 +101,7 @@ def atypical(column: Number, values: Integers) -> str | None:
     return f"{column.name}: your typical values are far {side} the usual {' to '.join(column.usual)}{unit}"
 
 
-def unit_question(column: Number, values: Integers) -> Question | None:
+def unit_question(column: Number, values: Integers) -> Clarification | None:
     """Return a question for a column's unit if its values are atypical, with the likeliest unit first; else None."""
     if (compared := atypical(column, values)) is None:
         return None
@@ -109,7 +109,7 @@ def unit_question(column: Number, values: Integers) -> Question | None:
     known = conversions(column)
     if len(known) < 2:
         text = f"{compared}. If they are in another unit, convert them in your file. Are they in the same unit?"
-        return Question.of(f"{column.name}:{UNIT}", text, assumed="same")
+        return Clarification.of(f"{column.name}:{UNIT}", text, assumed="same")
 
     def distance(unit: str) -> float:
         """Return how far the typical value, if converted from `unit`, is from the usual one, on a log scale."""
@@ -119,7 +119,7 @@ def unit_question(column: Number, values: Integers) -> Question | None:
     units = sorted(offered_units(column), key=distance)
     likely = "" if units[0] == column.unit else f" They would be closest in {units[0]}."
     choices = {unit: f"{column.name} is read in {unit}" for unit in units}
-    return Question(f"{compared}.{likely} Which unit are they in?", column.name, choices, "unit", str(column.unit))
+    return Clarification(f"{compared}.{likely} Which unit are they in?", column.name, choices, "unit", str(column.unit))
 
 
 def _sample(values: Integers) -> Integers:

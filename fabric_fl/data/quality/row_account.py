@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 import numpy as np
 import numpy.typing as npt
 
-from fabric_fl.data.clarifications import QUOTED_ROWS, UNEVEN_ROWS, Question
+from fabric_fl.data.clarifications import QUOTED_ROWS, UNEVEN_ROWS, Clarification
 from fabric_fl.data.formats.source import Labels, Multiline, Row, RowBlock, TypedCells
-from fabric_fl.data.read_report import Findings
+from fabric_fl.data.read_report import TableFindings
 from fabric_fl.data.values import Mask
 from fabric_fl.data.words import word_of
 from fl_device.rows import EMPTY, HEADERS, NOTES, RecordShape, ShiftedRows
@@ -120,14 +120,14 @@ class RowAccount:
             for at in chosen[:: len(chosen) // _SAMPLED + 1].tolist():
                 self._shifted.add(int(numbers[at]), rows.row(int(indices[at])))
 
-    def report(self, findings: Findings) -> None:
+    def report(self, findings: TableFindings) -> None:
         """Add notes and questions to `findings` about rows that were skipped, joined, misplaced or of another width."""
         if self._joined.count and QUOTED_ROWS not in self._answers:
             text = (
                 f"In {self._joined}, quotation marks join {self._swallowed:,} lines that look like records. This "
                 "happens when one cell begins with a quotation mark and a later one ends with one. Are they rows?"
             )
-            findings.ask(Question.of(QUOTED_ROWS, text))
+            findings.ask(Clarification.of(QUOTED_ROWS, text))
         for kind, rows in sorted(self._excluded.items()):
             called = kind if rows.count > 1 else _SINGULAR.get(kind, kind.removesuffix("s"))
             findings.notes.append(f"{rows.count} {called} passed over" + (f" ({rows})" if kind != EMPTY else ""))
@@ -136,7 +136,7 @@ class RowAccount:
         if UNEVEN_ROWS not in self._answers:
             self._report_widths(findings)
 
-    def _report_widths(self, findings: Findings) -> None:
+    def _report_widths(self, findings: TableFindings) -> None:
         """Report to the table's owner the rows that have more or fewer cells than most rows."""
         widths = {**self._widths, self._width: self._regular}
         counts = +Counter({width: rows.count for width, rows in widths.items()})
@@ -148,13 +148,13 @@ class RowAccount:
                 f"Most rows have {usual} cells, but there are {where}. A separator within a number or a text moves the "
                 "later values into other columns: correct such rows in your file. Are all values in their columns?"
             )
-            findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
+            findings.ask(Clarification.of(UNEVEN_ROWS, text, assumed="correct"))
         elif not short and (number := self._shifted.first_row()):
             text = (
                 f"Row {number} and others end early, and their values resemble those of later columns. If a part of "
                 "your file lacks a column, add empty cells there. Are all values in their columns?"
             )
-            findings.ask(Question.of(UNEVEN_ROWS, text, assumed="correct"))
+            findings.ask(Clarification.of(UNEVEN_ROWS, text, assumed="correct"))
         if short:
             where = " and ".join(str(widths[width]) for width in short[:_MAX_LISTED])
             findings.doubts.append(

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Self
 import numpy as np
 
 from fabric_fl.data import DataSpec, Schema, TableError
-from fabric_fl.data.clarifications import SAME_PATIENTS, Question
+from fabric_fl.data.clarifications import SAME_PATIENTS, Clarification
 from fabric_fl.data.population import Population
 from fabric_fl.data.schema import DEFAULT_MIN_COUNT
 from fabric_fl.data.words import heading
@@ -45,7 +45,7 @@ class SamePatientsError(DataError):
 
     code = "FL-DATA-POPULATION"
 
-    def __init__(self, questions: Sequence[Question]) -> None:
+    def __init__(self, questions: Sequence[Clarification]) -> None:
         ways = " ".join(f"{question.remedy}." for question in questions)
         argument = f"reading=ReadingOptions(answers={{{questions[0].key!r}: 'yes'}})"
         super().__init__(
@@ -72,7 +72,7 @@ class Patients:
     outcome: str = ""
     numbers: PatientNumbers | None = None
     answers: Answers = field(default_factory=dict)
-    questions: tuple[Question, ...] = ()
+    questions: tuple[Clarification, ...] = ()
 
     @classmethod
     def as_answered(cls, population: Population | None, private: Path, outcome: str = "") -> Self:
@@ -198,9 +198,9 @@ def patients_of(terms: DataSpec, table: OwnTable, history: AnalysisHistory) -> P
             if Verdict.SAME not in verdicts:
                 evidence = f"This table shares IDs with an earlier question about “{other.name}”."
                 text = f"{evidence} {_NUMBERING_CAVEAT} Are people from that question among these?"
-            questions.append(Question(text, key, _CHOICES))
+            questions.append(Clarification(text, key, _CHOICES))
         elif Verdict.UNKNOWN in verdicts and known is None:
-            questions.append(Question(f"Are people from “{other.name}” among these?", key, _CHOICES))
+            questions.append(Clarification(f"Are people from “{other.name}” among these?", key, _CHOICES))
     return replace(patients, answers=answers, questions=tuple(questions))
 
 
@@ -216,7 +216,7 @@ class Proposal:
         reason: Sentences on what a comparison with the earlier analyses' tables showed; "" if it showed nothing.
     """
 
-    question: Question
+    question: Clarification
     population: Population | None = None
     reason: str = ""
 
@@ -238,7 +238,7 @@ def propose(table: OwnTable, schema: Schema, private: Path, known: Sequence[Popu
     """
     choices = {each.id: f"Yes, all or some of them: {each.name}" for each in known}
     choices[NEW] = "No, these are other people"
-    question = Question("Are these people also in an earlier question?", "", choices, option="population")
+    question = Clarification("Are these people also in an earlier question?", "", choices, option="population")
     table.private = private
     history = AnalysisHistory(private)
     named = [(each, earlier) for earlier in history.others() for each in known if _is_about_population(earlier, each)]

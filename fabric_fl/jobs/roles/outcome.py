@@ -16,7 +16,7 @@ STEP_ERRORS = (LedgerRefused, GatewayError, BlobUnavailableError, StoreWaitError
 
 
 @dataclass
-class Outcome:
+class StepOutcome:
     """Whether a role has taken a step, and what it waits for.
 
     Attributes:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from fabric_fl.data import DataSpec
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
@@ -68,7 +68,7 @@ def _counting_task(ledger: FLLedger, terms: DataSpec, task: Task) -> Task | None
     return ledger.find_task(counted) if counted and counted_task(counted) == name_of(task) else None
 
 
-def _changes(terms: DataSpec, before: Plan | None, task: Task, agreed: Task | None) -> Iterator[str]:
+def _changes(terms: DataSpec, before: AnalysisPlan | None, task: Task, agreed: Task | None) -> Iterator[str]:
     """Yield a phrase for each way in which a task differs from the analysis plan that organisations approved.
 
     Args:

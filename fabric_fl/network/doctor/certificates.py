@@ -48,10 +48,10 @@ def _folders_in_use(home: Home) -> list[Path]:
     if not home.record.exists() or (plan := load(home)).engine != "fabric" or plan.guests:
         return [home.root]
     from fabric_fl.network.fabric.engine import local_enrolments, local_topology
-    from fabric_fl.network.fabric.layout import Layout
+    from fabric_fl.network.fabric.layout import FabricLayout
     from fabric_fl.network.fabric.topology import load_topology
 
-    layout = Layout.of(home)
+    layout = FabricLayout.of(home)
     topology = load_topology(plan.consortium, layout)
     folders = [home.organisation(member.name) for member in plan.members]
     for authority in local_topology(plan, topology).authorities:

@@ -22,10 +22,10 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.finding import Finding
 from fabric_fl.network.doctor.stores import NO_BLOB
 from fabric_fl.network.fabric.configupdate import guests_of
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.readiness import committed_definition
 from hlf.gateway.announcements import NO_MAJORITY
 from hlf.gateway.peer import channel_config, query_peer
@@ -163,7 +163,7 @@ def check_clocks(clocks: Mapping[str, datetime.datetime], now: datetime.datetime
     ]
 
 
-def heights(home: Home, plan: Plan) -> dict[str, int]:
+def heights(home: Home, plan: NetworkPlan) -> dict[str, int]:
     """Return the block height of every peer of the channel that responds, by name."""
     channel = plan.consortium.channel
     known: dict[str, int] = {}
@@ -181,7 +181,7 @@ def heights(home: Home, plan: Plan) -> dict[str, int]:
     return known
 
 
-def approvals(home: Home, plan: Plan) -> dict[str, bool]:
+def approvals(home: Home, plan: NetworkPlan) -> dict[str, bool]:
     """Return, by MSP ID, whether each member with peers has approved the committed chaincode definition."""
     approved, guests = committed_definition(home, plan)[1], []
     if plan.here and not all(approved.values()):
@@ -192,15 +192,15 @@ def approvals(home: Home, plan: Plan) -> dict[str, bool]:
     return {msp_id: has_approved for msp_id, has_approved in approved.items() if msp_id not in guests}
 
 
-def orderers(home: Home, plan: Plan) -> dict[str, dict[str, float]]:
+def orderers(home: Home, plan: NetworkPlan) -> dict[str, dict[str, float]]:
     """Return the metrics of each of Fabric's orderers on this machine."""
-    topology = load_topology(plan.consortium, Layout.of(home))
+    topology = load_topology(plan.consortium, FabricLayout.of(home))
     own = topology.part(plan.here) if plan.here else topology
-    folder_of, channel = Layout.of(home).node, plan.consortium.channel
+    folder_of, channel = FabricLayout.of(home).node, plan.consortium.channel
     return {each.name: channel_metrics(folder_of(each.name), each.operations, channel) for each in own.orderers}
 
 
-def clocks(home: Home, plan: Plan) -> dict[str, datetime.datetime]:
+def clocks(home: Home, plan: NetworkPlan) -> dict[str, datetime.datetime]:
     """Return the time that each server's clock shows, by server name, in order to detect clock skew.
 
     The servers are the Fabric CAs on this machine, and the web servers from which other members serve their blobs.

@@ -10,7 +10,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.finding import Finding
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.site.installation import InstalledUnit
 from fabric_fl.network.supervision import Supervisor
@@ -40,7 +40,7 @@ def network_is_down(home: Home) -> Finding:
     return Finding("the network is down", f"{home.command('network', 'up')} starts it.")
 
 
-def profile_if_remote(home: Home, plan: Plan) -> Path | None:
+def profile_if_remote(home: Home, plan: NetworkPlan) -> Path | None:
     """Return the organisation's folder if its peer answers from another machine, whose folder is only mounted here."""
     if not (plan.here and plan.organisations):
         return None

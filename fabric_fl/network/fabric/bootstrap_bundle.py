@@ -24,11 +24,11 @@ from fabric_fl.network.errors import ExchangeError
 from fabric_fl.network.fabric.configupdate import config_of, with_change
 from fabric_fl.network.fabric.enrolment import write_dir_atomically
 from fabric_fl.network.fabric.genesis import make_genesis
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.listed_policies import unlist
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Authority, Topology
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from hlf.channel.channelconfig import ChannelConfig, InvalidChannelConfig
 from hlf.mspdir import make_private, write_msp_dir
 from hlf.osutil.atomic_write import write_atomically
@@ -36,7 +36,7 @@ from hlf.osutil.atomic_write import write_atomically
 SCHEMA = 1
 
 
-def missing_organisations(topology: Topology, layout: Layout) -> list[str]:
+def missing_organisations(topology: Topology, layout: FabricLayout) -> list[str]:
     """Return the organisations whose certificates have been neither created nor imported on this machine."""
     return [
         authority.organisation
@@ -45,12 +45,12 @@ def missing_organisations(topology: Topology, layout: Layout) -> list[str]:
     ]
 
 
-def creates_genesis(plan: Plan) -> bool:
+def creates_genesis(plan: NetworkPlan) -> bool:
     """Return whether this machine creates the genesis block, as it runs the first organisation in consortium.yaml."""
     return not plan.here or plan.consortium.organisations[0].name in plan.here
 
 
-def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
+def pack(plan: NetworkPlan, topology: Topology, layout: FabricLayout) -> bytes:
     """Return a JSON file with the local organisations' public certificates, to send to the other members' machines.
 
     On the machine that creates the channel's genesis block, the file includes that block once it exists.
@@ -80,7 +80,7 @@ def pack(plan: Plan, topology: Topology, layout: Layout) -> bytes:
     return (json.dumps(document, indent=2, sort_keys=True) + "\n").encode()
 
 
-def unpack(content: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> list[str]:
+def unpack(content: bytes, plan: NetworkPlan, topology: Topology, layout: FabricLayout, tools: Tools) -> list[str]:
     """Import the certificates in another machine's bootstrap bundle, and return its organisations' names.
 
     Raises:
@@ -109,7 +109,7 @@ def fingerprint(content: bytes) -> str:
     return " ".join(digest[index : index + 4] for index in range(0, 64, 4))
 
 
-def _has_certificates(authority: Authority, topology: Topology, layout: Layout) -> bool:
+def _has_certificates(authority: Authority, topology: Topology, layout: FabricLayout) -> bool:
     orderers = topology.orderers_of(authority.organisation)
     needed = [
         layout.ca_certificate(authority.name),
@@ -118,11 +118,11 @@ def _has_certificates(authority: Authority, topology: Topology, layout: Layout) 
     return layout.msp(authority.organisation).exists() and all(path.exists() for path in needed)
 
 
-def _orderer_tls_certificate_path(orderer: str, layout: Layout) -> Path:
+def _orderer_tls_certificate_path(orderer: str, layout: FabricLayout) -> Path:
     return layout.node(orderer) / "tls" / "server.crt"
 
 
-def part_of(authority: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
+def part_of(authority: Authority, topology: Topology, layout: FabricLayout) -> dict[str, Any]:
     """Return an organisation's entry in the bundle of public certificates that is sent to other members' machines.
 
     The entry has the organisation's name, MSP ID, root certificate and orderers' TLS certificates, and never a key.
@@ -136,7 +136,7 @@ def part_of(authority: Authority, topology: Topology, layout: Layout) -> dict[st
     }
 
 
-def _consortium_digest(plan: Plan) -> str:
+def _consortium_digest(plan: NetworkPlan) -> str:
     """Return the digest of the consortium's settings, which must be equal on all machines."""
     agreed = plan.consortium.to_json()
     agreed.pop("fabric", None)  # machines may be upgraded one after the other
@@ -164,7 +164,9 @@ def _parse_bundle(content: bytes) -> dict[str, Any]:
     return dict(document)
 
 
-def store_certificates(part: Mapping[str, Any], topology: Topology, layout: Layout, *, is_current: bool = True) -> None:
+def store_certificates(
+    part: Mapping[str, Any], topology: Topology, layout: FabricLayout, *, is_current: bool = True
+) -> None:
     """Validate another organisation's public certificates, and save them in the network's directory.
 
     Args:
@@ -234,7 +236,7 @@ def _check_issued(certificate: x509.Certificate, root: x509.Certificate, descrip
 
 
 def store_genesis(
-    block: bytes, plan: Plan, topology: Topology, layout: Layout, tools: Tools, *, is_invited: bool = False
+    block: bytes, plan: NetworkPlan, topology: Topology, layout: FabricLayout, tools: Tools, *, is_invited: bool = False
 ) -> None:
     """Store the channel's genesis block, if it agrees with consortium.yaml and the organisations' certificates.
 
@@ -265,7 +267,9 @@ def store_genesis(
     write_atomically(layout.genesis, block)
 
 
-def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, layout: Layout, tools: Tools) -> None:
+def _check_agreed(
+    founded: configtx_pb2.Config, plan: NetworkPlan, topology: Topology, layout: FabricLayout, tools: Tools
+) -> None:
     """Raise `ExchangeError` unless a received genesis block's configuration equals one generated on this machine.
 
     A founding member uses this check so that it need not trust the machine that created the block. That machine may
@@ -283,7 +287,9 @@ def _check_agreed(founded: configtx_pb2.Config, plan: Plan, topology: Topology, 
     rendered.unlink()
 
 
-def _check_founders(block: bytes, plan: Plan, topology: Topology, layout: Layout, *, is_invited: bool) -> None:
+def _check_founders(
+    block: bytes, plan: NetworkPlan, topology: Topology, layout: FabricLayout, *, is_invited: bool
+) -> None:
     """Check, as a newcomer, that a genesis block has the expected channel name and founders' root certificates.
 
     Only the founders that are still members are compared.

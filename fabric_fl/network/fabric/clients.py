@@ -11,7 +11,7 @@ from fabric_fl.network.consortium import Consortium
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.caconfig import REGISTRAR
 from fabric_fl.network.fabric.enrolment import secret_of
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Topology
 from hlf.clientfiles import Authority, Member, Server, extend_path, write_client_files
 
@@ -21,7 +21,7 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
 
     The files go to `.network/<organisation>`. Each organisation gets the registrar's secret of its own Fabric CA only.
     """
-    layout = Layout.of(home)
+    layout = FabricLayout.of(home)
     names = [organisation.name for organisation in consortium.organisations]
     for name in own:
         members = [_member_connection_details(other, topology, layout, with_secret=other == name) for other in names]
@@ -38,7 +38,9 @@ def write_folders(consortium: Consortium, topology: Topology, home: Home, own: S
         extend_path(home.organisation(name), home.program_folders())
 
 
-def _member_connection_details(organisation: str, topology: Topology, layout: Layout, *, with_secret: bool) -> Member:
+def _member_connection_details(
+    organisation: str, topology: Topology, layout: FabricLayout, *, with_secret: bool
+) -> Member:
     authority = topology.authority(organisation)
     root = layout.ca_certificate(authority.name).read_bytes()
     registrar = (REGISTRAR, secret_of(layout.secret(authority.name, REGISTRAR))) if with_secret else None

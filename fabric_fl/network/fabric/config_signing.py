@@ -23,7 +23,7 @@ from fabric_fl.network.errors import NetworkError
 from fabric_fl.network.fabric import bootstrap_bundle, configupdate, consenters
 from fabric_fl.network.fabric.channel import admin_environment, submit_config_update
 from fabric_fl.network.fabric.genesis import make_genesis
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.open_network import open_network
 from fabric_fl.network.fabric.topology import Peer, Topology, load_topology
 from hlf.channel.channelconfig import ChannelConfig
@@ -81,7 +81,7 @@ class ChannelMembers:
         grown = dataclasses.replace(consortium, organisations=(*consortium.organisations, newcomer))
         # work in a copy, so that a declined request leaves no files behind
         with tempfile.TemporaryDirectory(prefix="fabric-fl-") as folder:
-            layout = Layout(Path(folder))
+            layout = FabricLayout(Path(folder))
             _copy_public_certificates(network.layout, layout, network.topology)
             topology = load_topology(grown, layout)
             bootstrap_bundle.store_certificates(part_of_newcomer(newcomer, root), topology, layout)
@@ -213,7 +213,7 @@ def part_of_newcomer(newcomer: Organisation, root: str) -> dict[str, Any]:
     return {"organisation": newcomer.name, "msp_id": newcomer.msp_id, "root": root, "orderers": {}}
 
 
-def _copy_public_certificates(layout: Layout, to: Layout, topology: Topology) -> None:
+def _copy_public_certificates(layout: FabricLayout, to: FabricLayout, topology: Topology) -> None:
     """Copy the certificates that configtxgen reads, without any keys."""
     for authority in topology.authorities:
         shutil.copytree(layout.msp(authority.organisation), to.msp(authority.organisation))

@@ -6,7 +6,7 @@ import json
 from pathlib import Path
 
 from fabric_fl.network.consortium import Address
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.package import Package
 from fabric_fl.network.fabric.topology import Peer
 from hlf.mspdir import make_private
@@ -15,7 +15,7 @@ from hlf.osutil.atomic_write import PRIVATE, write_atomically
 _DIAL_TIMEOUT = "5s"
 
 
-def write_trusted(name: str, organisation: str, address: Address, layout: Layout) -> None:
+def write_trusted(name: str, organisation: str, address: Address, layout: FabricLayout) -> None:
     """Write the address and mutual TLS credentials with which an organisation's peers reach its chaincode server.
 
     They go into a JSON connection file for the chaincode `name`, which only the file's owner can read. A peer copies
@@ -24,7 +24,7 @@ def write_trusted(name: str, organisation: str, address: Address, layout: Layout
     _write_connection_file(_connection_file_path(name, organisation, layout), _trusted(organisation, address, layout))
 
 
-def redirect(peer: Peer, package: Package, address: Address, layout: Layout) -> None:
+def redirect(peer: Peer, package: Package, address: Address, layout: FabricLayout) -> None:
     """Point a peer at another address for an installed package, as when an upgrade's process takes over.
 
     The peer copies the connection file only at installation, but reads its copy at each connect, so this replaces it.
@@ -34,7 +34,7 @@ def redirect(peer: Peer, package: Package, address: Address, layout: Layout) -> 
         _write_connection_file(path, _trusted(peer.organisation, address, layout))
 
 
-def write_external(name: str, organisation: str, address: str, layout: Layout) -> None:
+def write_external(name: str, organisation: str, address: str, layout: FabricLayout) -> None:
     """Write the connection file with which an organisation's peers reach an external chaincode, without TLS."""
     _write_connection_file(
         _connection_file_path(name, organisation, layout),
@@ -44,7 +44,7 @@ def write_external(name: str, organisation: str, address: str, layout: Layout) -
 
 def process_environment(organisation: str) -> dict[str, str]:
     """Return the TLS settings of an organisation's chaincode process, as Fabric's documentation names them."""
-    server = Layout.relative().chaincode(organisation) / "server"
+    server = FabricLayout.relative().chaincode(organisation) / "server"
     return {
         "CHAINCODE_TLS_DISABLED": "false",
         "CHAINCODE_TLS_KEY": str(server / "server.key"),
@@ -53,7 +53,7 @@ def process_environment(organisation: str) -> dict[str, str]:
     }
 
 
-def _trusted(organisation: str, address: Address, layout: Layout) -> dict[str, object]:
+def _trusted(organisation: str, address: Address, layout: FabricLayout) -> dict[str, object]:
     client = layout.chaincode(organisation) / "client"
     return {
         "address": str(address),
@@ -66,7 +66,7 @@ def _trusted(organisation: str, address: Address, layout: Layout) -> dict[str, o
     }
 
 
-def _connection_file_path(name: str, organisation: str, layout: Layout) -> Path:
+def _connection_file_path(name: str, organisation: str, layout: FabricLayout) -> Path:
     return layout.chaincode(organisation) / "connections" / f"{name}.json"
 
 

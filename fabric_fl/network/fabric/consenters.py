@@ -23,7 +23,7 @@ from fabric_protos.orderer.etcdraft import configuration_pb2 as raft_pb2
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.configupdate import MEMBERS, ORDERING, Change, raft_consenters, with_change
 from fabric_fl.network.fabric.genesis import orderer_policies
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Orderer
 from hlf import policydsl
 
@@ -64,7 +64,7 @@ def consenters_of(config: configtx_pb2.Config, root: bytes | None = None) -> lis
     return [each for each in consenters if root is None or each.is_issued_by(root)]
 
 
-def local_consenter(orderer: Orderer, layout: Layout) -> Consenter:
+def local_consenter(orderer: Orderer, layout: FabricLayout) -> Consenter:
     """Return an orderer of this machine as the channel would list it."""
     return Consenter(orderer.address, (layout.node(orderer.name) / "tls" / "server.crt").read_text())
 

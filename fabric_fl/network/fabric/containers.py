@@ -12,7 +12,7 @@ from pathlib import Path
 from fabric_fl.network.chaincode import ContractProcess
 from fabric_fl.network.consortium import Address, Consortium, Versions
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Orderer, Peer, Topology
 from fabric_fl.network.program import Container, Program, Recipe
 from fabric_fl.network.store.served import ServedStore
@@ -61,14 +61,14 @@ def _ca_container(program: Program, versions: Versions) -> Container:
         image=f"hyperledger/fabric-ca:{versions.ca}",
         command=_container_command(program),
         reads=(),
-        writes=(str(Layout.relative().node(program.name)),),
+        writes=(str(FabricLayout.relative().node(program.name)),),
         alive=_health_check_command(program),
     )
 
 
 def _peer_or_orderer_container(program: Program, node: Peer | Orderer, versions: Versions) -> Container:
     """Return the definition of the Docker container in which a Fabric peer or orderer runs."""
-    layout = Layout.relative()
+    layout = FabricLayout.relative()
     directory = layout.node(node.name)
     reads, writes = [directory], [directory / "data"]
     if isinstance(node, Peer):
@@ -92,7 +92,7 @@ def _chaincode_container(program: Program, contract: ContractProcess) -> Contain
     return Container(
         image=chaincode_image(digest),
         command=(),
-        reads=(str(Layout.relative().chaincode(contract.organisation) / "server"),),
+        reads=(str(FabricLayout.relative().chaincode(contract.organisation) / "server"),),
         writes=(),
         alive=_port_check_command(program, "/opt/chaincode/bin/python"),
         build=dockerfile,
@@ -102,7 +102,7 @@ def _chaincode_container(program: Program, contract: ContractProcess) -> Contain
 
 def _store_container(program: Program, store: ServedStore, home: Home) -> Container:
     """Return the store's container. Other companies connect to it, so it gets only its TLS key and the client's."""
-    layout, version = Layout.relative(), importlib.metadata.version("fabric-fl")
+    layout, version = FabricLayout.relative(), importlib.metadata.version("fabric-fl")
     command = list(program.command[program.command.index("store") :])
     command[command.index("--profile") + 1] = str(store_profile(layout, store))
     dockerfile = _dockerfile("fabric_fl", "deploy/Dockerfile")

@@ -19,7 +19,7 @@ from typing import Any
 
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.channel import admin_environment, orderer_arguments
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.package import Package
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Peer, Topology
@@ -149,7 +149,7 @@ class Deployment:
 
     def install(self, package: Package) -> None:
         """Install a chaincode package on each peer of this machine that lacks it, retrying until the deadline."""
-        path = Layout.of(self.home).package(package.name)
+        path = FabricLayout.of(self.home).package(package.name)
         path.write_bytes(package.content)
 
         def install(peer: Peer) -> str:
@@ -326,10 +326,12 @@ class Deployment:
     def _orderer_arguments(self, peer: Peer) -> Iterator[list[str | Path]]:
         """Yield the `peer` arguments that select each orderer in turn, starting with the peer's own organisation's."""
         orderers = sorted(self.topology.orderers, key=lambda orderer: orderer.organisation != peer.organisation)
-        return (orderer_arguments(each, self.topology, Layout.of(self.home)) for each in itertools.cycle(orderers))
+        return (
+            orderer_arguments(each, self.topology, FabricLayout.of(self.home)) for each in itertools.cycle(orderers)
+        )
 
     def _root_certificate_path(self, organisation: str) -> Path:
-        return Layout.of(self.home).ca_certificate(self.topology.authority(organisation).name)
+        return FabricLayout.of(self.home).ca_certificate(self.topology.authority(organisation).name)
 
     def _run_peer_as_admin(self, peer: Peer, *arguments: str | Path) -> str:
         return self.tools.run("peer", *arguments, environment=admin_environment(self.home, peer))

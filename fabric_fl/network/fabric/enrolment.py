@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.caconfig import REGISTRAR
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import ORDERER_ORGANISATION, Authority, Topology
 from hlf import profile
 from hlf.ca import CAClient, CAError
@@ -77,7 +77,7 @@ def hosts_of(certificate: Path) -> list[str]:
 
 def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enrolment]:
     """Return the identities (nodes, administrators and clients) that an organisation must enrol with its CA."""
-    layout = Layout.of(home)
+    layout = FabricLayout.of(home)
     name = authority.organisation
     orderers = topology.orderers_of(name)
     nodes = [
@@ -103,7 +103,7 @@ def enrolments(authority: Authority, topology: Topology, home: Home) -> list[Enr
     ]
 
 
-def chaincode_enrolments(organisation: str, hosts: tuple[str, ...], layout: Layout) -> list[Enrolment]:
+def chaincode_enrolments(organisation: str, hosts: tuple[str, ...], layout: FabricLayout) -> list[Enrolment]:
     """Return the server and client identities for mutual TLS between peers and their chaincode process."""
     directory = layout.chaincode(organisation)
     return [
@@ -112,7 +112,7 @@ def chaincode_enrolments(organisation: str, hosts: tuple[str, ...], layout: Layo
     ]
 
 
-def authority_of(authority: Authority, layout: Layout) -> profile.Authority:
+def authority_of(authority: Authority, layout: FabricLayout) -> profile.Authority:
     """Return a Fabric CA's entry for a connection profile: its URL, TLS certificate and registrar credentials."""
     return profile.Authority(
         name=authority.name,
@@ -129,7 +129,7 @@ def secret_of(path: Path) -> str:
     return read_or_create_secret(path, lambda: secrets.token_urlsafe(24).encode()).decode()
 
 
-def enrol_all(authority: Authority, wanted: list[Enrolment], layout: Layout) -> None:
+def enrol_all(authority: Authority, wanted: list[Enrolment], layout: FabricLayout) -> None:
     """Register and enrol the identities that are missing, and write the organisation's public MSP directory.
 
     Raises:

@@ -8,7 +8,7 @@ from typing import Any
 import yaml
 
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Consortium
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.listed_policies import mark_of, new_list
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Authority, Topology
@@ -20,7 +20,7 @@ IDLE_TIMEOUT_MS = 10
 """Batch timeout used if `timeout_ms` is 0, because Fabric's orderer cannot detect that the committers are idle."""
 
 
-def write_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: Layout) -> None:
+def write_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: FabricLayout) -> None:
     """Create the genesis block unless it exists. A second one would define a different channel."""
     if layout.genesis.exists():
         return
@@ -29,7 +29,7 @@ def write_genesis(tools: Tools, consortium: Consortium, topology: Topology, layo
         make_genesis(tools, consortium, topology, layout, temporary)
 
 
-def make_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: Layout, path: Path) -> None:
+def make_genesis(tools: Tools, consortium: Consortium, topology: Topology, layout: FabricLayout, path: Path) -> None:
     """Write configtx.yaml, and run Fabric's `configtxgen` to create the channel's genesis block at `path`."""
     make_private(layout.configtx)
     text = render(consortium, topology, layout, consortium.fabric.minor if consortium.fabric else tools.version()[:2])
@@ -43,7 +43,7 @@ def make_genesis(tools: Tools, consortium: Consortium, topology: Topology, layou
     )
 
 
-def render(consortium: Consortium, topology: Topology, layout: Layout, fabric_version: tuple[int, int]) -> str:
+def render(consortium: Consortium, topology: Topology, layout: FabricLayout, fabric_version: tuple[int, int]) -> str:
     """Return the text of configtx.yaml, from which configtxgen creates the channel's genesis block.
 
     Args:
@@ -56,7 +56,7 @@ def render(consortium: Consortium, topology: Topology, layout: Layout, fabric_ve
 
 
 def settings(
-    consortium: Consortium, topology: Topology, layout: Layout, fabric_version: tuple[int, int]
+    consortium: Consortium, topology: Topology, layout: FabricLayout, fabric_version: tuple[int, int]
 ) -> dict[str, Any]:
     """Return the contents of configtx.yaml as a dictionary."""
     channel_capability = "V3_0" if fabric_version >= (3, 0) else "V2_0"
@@ -77,7 +77,7 @@ def settings(
     }
 
 
-def _orderer_section(consortium: Consortium, topology: Topology, layout: Layout) -> dict[str, Any]:
+def _orderer_section(consortium: Consortium, topology: Topology, layout: FabricLayout) -> dict[str, Any]:
     """Return the Orderer section of configtx.yaml: Raft consenters, batch settings and ordering organisations."""
     batch = consortium.batch
     ordering = {orderer.organisation for orderer in topology.orderers}
@@ -118,7 +118,7 @@ def _orderer_section(consortium: Consortium, topology: Topology, layout: Layout)
     }
 
 
-def _orderer_organisation_entry(member: Authority, topology: Topology, layout: Layout) -> dict[str, Any]:
+def _orderer_organisation_entry(member: Authority, topology: Topology, layout: FabricLayout) -> dict[str, Any]:
     """Return the configtx.yaml entry of an organisation that runs orderers: MSP, endpoints and policies."""
     msp_id = member.msp_id
     return {
@@ -137,7 +137,7 @@ def orderer_policies(msp_id: str) -> dict[str, str]:
     return {name: f"OR('{msp_id}.{role}')" for name, role in roles.items()}
 
 
-def _application_organisation_entries(consortium: Consortium, layout: Layout) -> list[dict[str, Any]]:
+def _application_organisation_entries(consortium: Consortium, layout: FabricLayout) -> list[dict[str, Any]]:
     """Return the configtx.yaml entries of the channel's members: MSP, anchor peer and policies."""
     return [
         {

@@ -9,18 +9,18 @@ from fabric_fl.network.directory import Home
 
 
 @dataclass(frozen=True)
-class Layout:
+class FabricLayout:
     """The paths of Fabric's configuration, certificates and data inside a network's directory."""
 
     root: Path
 
     @classmethod
-    def of(cls, home: Home) -> Layout:
+    def of(cls, home: Home) -> FabricLayout:
         """Return the paths of Fabric's files inside a network's directory."""
         return cls(home.root / "fabric")
 
     @classmethod
-    def relative(cls) -> Layout:
+    def relative(cls) -> FabricLayout:
         """Return the layout relative to the network's directory, as supervisord cannot parse all absolute paths."""
         return cls(Path("fabric"))
 

@@ -9,10 +9,10 @@ from pathlib import Path
 from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, find_program
 from fabric_fl.network.errors import EngineError
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.tools import Tools
 from fabric_fl.network.fabric.topology import Topology, load_topology
-from fabric_fl.network.plan import Plan, load
+from fabric_fl.network.plan import NetworkPlan, load
 
 
 @dataclass(frozen=True)
@@ -20,8 +20,8 @@ class ExistingNetwork:
     """A Fabric network that was set up earlier: its directory, settings, file paths, nodes and command-line tools."""
 
     home: Home
-    plan: Plan
-    layout: Layout
+    plan: NetworkPlan
+    layout: FabricLayout
     topology: Topology
     tools: Tools
 
@@ -50,5 +50,5 @@ def open_network(home: str | Path, *needed: str) -> ExistingNetwork:
             f"{', '.join(missing)} not found on PATH or in FABRIC_BIN",
             remedy="Put the bin directory of Hyperledger Fabric on PATH or into FABRIC_BIN.",
         )
-    layout = Layout.of(place)
+    layout = FabricLayout.of(place)
     return ExistingNetwork(place, plan, layout, load_topology(plan.consortium, layout), Tools(programs))

@@ -15,7 +15,7 @@ from typing import NoReturn
 
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.stall import Stall
 from hlf.errors import FabricError
@@ -45,7 +45,7 @@ class PeerWatch:
     ) -> None:
         self._folder = home.organisation(organisation)
         self._name = name
-        self._node = Layout.of(home).node(name)
+        self._node = FabricLayout.of(home).node(name)
         self._operations = operations
         self._restart = restart
         self._stall = Stall()

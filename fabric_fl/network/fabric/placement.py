@@ -13,7 +13,7 @@ from fabric_protos.common import configuration_pb2
 
 from fabric_fl.network.consortium import Address
 from fabric_fl.network.fabric.configupdate import config_of
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import (
     EVERY_INTERFACE,
     Authority,
@@ -23,14 +23,14 @@ from fabric_fl.network.fabric.topology import (
     known_orderers,
     load_topology,
 )
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import write_json
 from hlf.osutil.tunnel import is_this_machine
 
 
-def write_placements(plan: Plan, layout: Layout) -> None:
+def write_placements(plan: NetworkPlan, layout: FabricLayout) -> None:
     """Save each placement that is not the usual one, with the node's former addresses, for `load_topology`."""
     topology = Topology.of(plan.consortium, assign_ports(layout, plan.consortium))
     known_orderers(layout, *plan.consortium.ordering)
@@ -52,7 +52,7 @@ def write_placements(plan: Plan, layout: Layout) -> None:
         write_json(layout.placements, placements, mode=READABLE, indent=2)
 
 
-def _is_for_this_machine(authority: Authority, plan: Plan, layout: Layout) -> bool:
+def _is_for_this_machine(authority: Authority, plan: NetworkPlan, layout: FabricLayout) -> bool:
     """Return whether a company's CA listens only on loopback. No other member needs it.
 
     A CA that an earlier release has opened stays open, because the company's other machines may enrol there.
@@ -62,7 +62,7 @@ def _is_for_this_machine(authority: Authority, plan: Plan, layout: Layout) -> bo
     return authority.listen.host != EVERY_INTERFACE or not layout.ca_certificate(authority.name).exists()
 
 
-def placement_of(published: Address, plan: Plan) -> Placement:
+def placement_of(published: Address, plan: NetworkPlan) -> Placement:
     """Return where a server of this machine listens, and where this machine's programs reach it."""
     listen = dict(plan.listen).get(published.port)
     if listen is None:
@@ -73,7 +73,7 @@ def placement_of(published: Address, plan: Plan) -> Placement:
     return Placement(listen, Address("localhost", listen.port) if listen.host == EVERY_INTERFACE else listen)
 
 
-def _founding_addresses(topology: Topology, layout: Layout) -> Iterator[tuple[str, Address]]:
+def _founding_addresses(topology: Topology, layout: FabricLayout) -> Iterator[tuple[str, Address]]:
     """Yield each orderer's name with its address in the channel's first block, at which a new peer starts."""
     if not layout.genesis.exists():
         return

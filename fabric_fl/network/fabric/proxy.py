@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 
 from fabric_fl.network.consortium import Address
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Topology
 from hlf.mspdir import write_private
 from hlf.osutil.json_files import json_object, read_json
@@ -25,7 +25,7 @@ _MAX_PROBES = 16
 
 
 def write_proxy_settings(
-    topology: Topology, own: Topology, layout: Layout, environ: Mapping[str, str] = os.environ
+    topology: Topology, own: Topology, layout: FabricLayout, environ: Mapping[str, str] = os.environ
 ) -> None:
     """Choose the route to each node on another machine, and record the choice.
 
@@ -70,7 +70,7 @@ def _is_direct(address: str, routes: Mapping[str, Route], before: Mapping[str, s
     return not before.get(address) and routes[address].proxy is None
 
 
-def can_reach(address: Address, layout: Layout) -> bool:
+def can_reach(address: Address, layout: FabricLayout) -> bool:
     """Return whether a server accepts a connection from this machine, directly or through the remembered proxy."""
     if is_directly_reachable(str(address)):
         return True
@@ -78,10 +78,10 @@ def can_reach(address: Address, layout: Layout) -> bool:
     return route.proxy is not None and route.is_certain
 
 
-def proxy_environment(layout: Layout) -> dict[str, str]:
+def proxy_environment(layout: FabricLayout) -> dict[str, str]:
     """Return the proxy variables for Fabric's programs; none if they reach all members directly."""
     return _read(layout).get("nodes", {})
 
 
-def _read(layout: Layout) -> dict[str, dict[str, str]]:
+def _read(layout: FabricLayout) -> dict[str, dict[str, str]]:
     return read_json(layout.proxy, json_object, missing={})

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, Self, TypeVar
 
 from fabric_fl.network.consortium import ORDERER_MSP_ID, Address, Consortium
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from hlf.mspdir import make_private
 from hlf.osutil.atomic_write import READABLE
 from hlf.osutil.json_files import json_object, read_json, write_json
@@ -224,7 +224,7 @@ def local_ports(consortium: Consortium) -> list[str]:
     return names
 
 
-def load_topology(consortium: Consortium, layout: Layout) -> Topology:
+def load_topology(consortium: Consortium, layout: FabricLayout) -> Topology:
     """Return the topology of the network in a directory, with every port decided."""
     usual = Topology.of(consortium, assign_ports(layout, consortium))
     placements: dict[str, Placement] = read_json(
@@ -242,7 +242,7 @@ def load_topology(consortium: Consortium, layout: Layout) -> Topology:
     return Topology(placed(usual.authorities), placed(usual.peers), orderers, retired)
 
 
-def known_orderers(layout: Layout, *further: Address) -> list[Address]:
+def known_orderers(layout: FabricLayout, *further: Address) -> list[Address]:
     """Return all addresses that the channel's orderers are known to have had, after recording `further` ones."""
     path = layout.known_orderers
     known: list[Address] = read_json(path, lambda texts: list(map(Address.parse, texts)), missing=[])
@@ -252,7 +252,7 @@ def known_orderers(layout: Layout, *further: Address) -> list[Address]:
     return known + new
 
 
-def assign_ports(layout: Layout, consortium: Consortium, *further: str) -> dict[str, int]:
+def assign_ports(layout: FabricLayout, consortium: Consortium, *further: str) -> dict[str, int]:
     """Return a port for each of the nodes' loopback-only endpoints, such as a peer's operations service, by name.
 
     Free ports are chosen at the first call and saved in ports.json, so that later calls return the same ports.

@@ -10,12 +10,12 @@ from fabric_fl._util.text import listed
 from fabric_fl.ledger import FLLedger, LedgerRefused
 from fabric_fl.network.consortium import Organisation
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fl_chaincode.records import ADD, ADMIT
 from hlf.gateway import connect
 
 
-def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
+def welcome(home: Home, plan: NetworkPlan, newcomers: Sequence[Organisation]) -> str:
     """Register each newcomer and vote to add it, unless the members have admitted it. Return what to tell the user."""
     with _ledger_of(home, plan, newcomers[0]) as ledger:
         admitted = {motion.subject for motion in ledger.motions() if motion.kind == ADMIT and motion.carried}
@@ -29,7 +29,7 @@ def welcome(home: Home, plan: Plan, newcomers: Sequence[Organisation]) -> str:
     return " ".join(sentences)
 
 
-def _add(home: Home, plan: Plan, newcomer: Organisation) -> bool:
+def _add(home: Home, plan: NetworkPlan, newcomer: Organisation) -> bool:
     """Let this machine's members vote for a newcomer, and return whether they were a majority."""
     with _registered(home, plan, newcomer) as ledger:
         members = ledger.consortium().organisations
@@ -42,7 +42,7 @@ def _add(home: Home, plan: Plan, newcomer: Organisation) -> bool:
 
 
 @contextmanager
-def _registered(home: Home, plan: Plan, organisation: Organisation) -> Iterator[FLLedger]:
+def _registered(home: Home, plan: NetworkPlan, organisation: Organisation) -> Iterator[FLLedger]:
     """Yield an organisation's ledger. A vote needs a registration, so one that has none gets its folder's name."""
     with _ledger_of(home, plan, organisation) as ledger:
         if organisation.msp_id not in (each.msp_id for each in ledger.participants()):
@@ -51,6 +51,6 @@ def _registered(home: Home, plan: Plan, organisation: Organisation) -> Iterator[
 
 
 @contextmanager
-def _ledger_of(home: Home, plan: Plan, organisation: Organisation) -> Iterator[FLLedger]:
+def _ledger_of(home: Home, plan: NetworkPlan, organisation: Organisation) -> Iterator[FLLedger]:
     with connect(home.organisation(organisation.name)) as gateway:
         yield FLLedger.on(gateway.network(plan.consortium.channel), plan.consortium.chaincode)

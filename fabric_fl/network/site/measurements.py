@@ -19,7 +19,7 @@ from fabric_fl.ledger import FLLedger
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor import Finding, examine, examine_channel, jobs, ledger
 from fabric_fl.network.fabric.engine import local_topology
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.metrics import channel_metrics
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.plan import load
@@ -155,9 +155,9 @@ def _node_samples(home: Home) -> Iterator[Sample]:
     plan = load(home)
     if plan.engine != "fabric" or plan.guests:
         return
-    own, channel = local_topology(plan, load_topology(plan.consortium, Layout.of(home))), plan.consortium.channel
+    own, channel = local_topology(plan, load_topology(plan.consortium, FabricLayout.of(home))), plan.consortium.channel
     for node in (*own.peers, *own.orderers):
-        for name, value in channel_metrics(Layout.of(home).node(node.name), node.operations, channel).items():
+        for name, value in channel_metrics(FabricLayout.of(home).node(node.name), node.operations, channel).items():
             if name in _NODES:
                 yield Sample(name, value, {"channel": channel, "node": node.name})
 

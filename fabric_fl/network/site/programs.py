@@ -95,10 +95,10 @@ def _container_watches(home: Home, environment: Mapping[str, str]) -> list[Progr
     plan = load(home)
     if plan.runtime != "docker" or plan.guests:
         return []
-    from fabric_fl.network.fabric.layout import Layout
+    from fabric_fl.network.fabric.layout import FabricLayout
     from fabric_fl.network.fabric.programs import container_watch
     from fabric_fl.network.fabric.topology import load_topology
 
-    topology = load_topology(plan.consortium, Layout.of(home))
+    topology = load_topology(plan.consortium, FabricLayout.of(home))
     own = topology.part(plan.here) if plan.here else topology
     return [Program(_WATCH + peer.name, container_watch(peer), environment) for peer in own.peers]

@@ -8,7 +8,7 @@ from fabric_fl.errors import FabricFLError
 from fabric_fl.ledger.older_contracts import ContractTooOldError
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.store.served import published_url, served_stores
 from fl_chaincode.governance.stores import URL
 from hlf.osutil.polling import poll_until
@@ -19,7 +19,7 @@ _START_S = 60.0
 _PATIENCE_S = 20.0
 
 
-def wait_for_stores(plan: Plan, home: Home, startup_error: Callable[[], str]) -> None:
+def wait_for_stores(plan: NetworkPlan, home: Home, startup_error: Callable[[], str]) -> None:
     """Wait until the stores that this machine serves accept connections.
 
     Raises:
@@ -45,7 +45,7 @@ def is_published(home: Home, name: str, url: str) -> bool:
     return StoreAccess(settings).published_url(settings.msp_id) == url
 
 
-def publish_addresses(plan: Plan, home: Home, notify: Callable[[str], None]) -> None:
+def publish_addresses(plan: NetworkPlan, home: Home, notify: Callable[[str], None]) -> None:
     """Publish each local member's address unless the ledger has it. A network on one machine publishes none.
 
     The other members' settings may still name an earlier address, and switch only if the ledger lists it as replaced.

@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 from fabric_fl.network.directory import Home
-from fabric_fl.network.fabric.layout import Layout
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.fabric.layout import FabricLayout
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.store.served import ServedStore, served_stores
 from hlf.clientfiles import write_participant_file
 from hlf.mspdir import make_private
@@ -21,7 +21,7 @@ from hlf.osutil.json_files import json_object, read_json, write_json
 from hlf.profile import ParticipantFile, ProfileError
 
 
-def store_profile(layout: Layout, store: ServedStore) -> Path:
+def store_profile(layout: FabricLayout, store: ServedStore) -> Path:
     """Return the folder of a store's profile."""
     return layout.node(store.name) / "profile"
 
@@ -42,10 +42,10 @@ def _access_settings(folder: Path) -> dict[str, Any]:
     return {}
 
 
-def write_store_profiles(plan: Plan, home: Home) -> None:
+def write_store_profiles(plan: NetworkPlan, home: Home) -> None:
     """Write the profile of each store that this machine serves, from its organisation's."""
     for store in served_stores(plan, home):
-        own, folder = home.organisation(store.organisation.name), store_profile(Layout.of(home), store)
+        own, folder = home.organisation(store.organisation.name), store_profile(FabricLayout.of(home), store)
         make_private(folder)
         connection = read_json(own / "connection.json", json_object)
         for authority in connection["certificateAuthorities"].values():

@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import accumulate, groupby
 from typing import Any
 
-from fabric_fl.analyses.findings import Comparison, Curve, Curves, Estimate, Findings, Group, Time
+from fabric_fl.analyses.findings import Comparison, Curve, Curves, Estimate, Findings, LevelOutcome, Time
 from fabric_fl.analyses.kinds.comparative import ComparativeAnalysis
 from fabric_fl.analyses.kinds.sentences import Scale, duration, group_phrase
 from fabric_fl.analyses.presentation import Analysis, Headline, Picture
@@ -295,13 +295,13 @@ class _Groups:
         """Return how a chart writes the compared groups' risks, such as "in 100", matching the result's sentences."""
         return self.analysis.measure.scale(comparison, difference=comparison.difference, is_shown=self.headline.claims)
 
-    def _group_label(self, group: Group | Curve) -> str:
+    def _group_label(self, group: LevelOutcome | Curve) -> str:
         if not group.level and group.number is None:
             return "All records"
         if not self.findings.about:
             return capitalised(group.level)
         column = self.analysis.terms.schema.column(self.findings.about)
-        return capitalised(group_phrase(column, Group(group.level, group.number, Estimate(0.0))))
+        return capitalised(group_phrase(column, LevelOutcome(group.level, group.number, Estimate(0.0))))
 
 
 def _legacy_survival_curves(report: Report | None) -> Curves | None:

@@ -17,7 +17,7 @@ _FEWEST_ROUNDS = 3
 
 
 @dataclass(frozen=True)
-class Findings:
+class TaskFindings:
     """What `reporting.score_findings` found in a task.
 
     Attributes:
@@ -37,7 +37,7 @@ class Findings:
     unscored: str | None = None
 
     @classmethod
-    def of(cls, findings: ScoreFindings, newest: int | None = None) -> Findings:
+    def of(cls, findings: ScoreFindings, newest: int | None = None) -> TaskFindings:
         """Return the findings for a page; `newest` is how many recent rounds were examined, or None for all."""
         return cls(findings.idle, findings.reasons, findings.indistinct, findings.missing, newest, findings.unscored)
 
@@ -48,7 +48,7 @@ class Findings:
 
 
 @until_next_settlement
-def recent_findings(reading: Snapshot, name: str) -> Findings:
+def recent_findings(reading: Snapshot, name: str) -> TaskFindings:
     """Return the findings about a task's scores. Useless updates are counted only in its recent rounds.
 
     Raises:
@@ -61,4 +61,4 @@ def recent_findings(reading: Snapshot, name: str) -> Findings:
     read = settled[-count:]
     openings = (opening for settlement in read for opening in records_under(reading, Opening, name, settlement.round))
     findings = score_findings(task, settled, openings, records_under(reading, Merit, name))
-    return Findings.of(findings, count if len(settled) > count else None)
+    return TaskFindings.of(findings, count if len(settled) > count else None)

@@ -9,7 +9,7 @@ from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger.mirror import Snapshot, mirrored_ledger
 from fabric_fl.ledger.mirror.records import typed
 from fabric_fl.reporting import best_model
-from fabric_fl.reporting.model_quality import Outcome, outcome_of
+from fabric_fl.reporting.model_quality import ModelQuality, outcome_of
 from fabric_fl.web.queries.measurements import measurements
 from fabric_fl.web.queries.problems import problems_of
 from fabric_fl.web.queries.records import require_record
@@ -28,7 +28,7 @@ class TaskOutcome:
         worse: Organisations on whose own records the newest model is worse than on the others'.
     """
 
-    outcome: Outcome
+    outcome: ModelQuality
     best: int
     later: int
     worse: tuple[str, ...]

@@ -12,7 +12,7 @@ from fabric_fl.reporting.payments import Payment, split_round
 from fabric_fl.reporting.round_scores import RoundScore, scores_of_round
 from fabric_fl.reporting.task_text import thousands
 from fabric_fl.web import queries
-from fabric_fl.web.queries.findings import Findings, recent_findings
+from fabric_fl.web.queries.findings import TaskFindings, recent_findings
 from fabric_fl.web.queries.pay import Share
 from fabric_fl.web.queries.records import require_record
 from fabric_fl.web.rendering import Page
@@ -92,7 +92,7 @@ def payment_page(snapshot: Snapshot, caller: Caller, name: str, msp_id: str, bef
 
 
 def _payment_explanation(
-    task: Task, share: Share, models: int, scored: Contributions, findings: Findings
+    task: Task, share: Share, models: int, scored: Contributions, findings: TaskFindings
 ) -> Iterator[str]:
     """Yield sentences that say what an organisation was paid in a task, and why."""
     who = called(share.msp_id)
@@ -118,7 +118,7 @@ def _payment_explanation(
         yield f"Its updates are in {share.accepted} of {models} model{'s' * (models != 1)}{why}."
 
 
-def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findings: Findings) -> str:
+def _contribution_sentence(task: Task, msp_id: str, scored: Contributions, findings: TaskFindings) -> str:
     """Return a sentence with an organisation's contribution score in a task, or with the reason why it has none."""
     value = scored.totals[msp_id].contribution
     if msp_id in findings.reasons:

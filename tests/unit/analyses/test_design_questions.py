@@ -10,7 +10,7 @@ from fabric_fl.analyses.registry import analysis_of, new_study
 from fabric_fl.analyses.text.headline import headline
 from fabric_fl.analyses.text.plan_text import plan_clauses
 from fabric_fl.data import DataSpec, TableError
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.errors import OpenQuestionError
 from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 
@@ -78,7 +78,7 @@ def test_the_plan_of_a_cox_regression_is_not_adjusted_for_the_start_of_a_period(
     start = (
         "- {name: since, kind: number, low: 0, high: 5000, unit: days}\ngroup: {name: patient}\nfrom: since\ntarget:"
     )
-    terms = DataSpec(schema(SCHEMA.replace("target:", start)), plan=Plan("?", about="transplant"))
+    terms = DataSpec(schema(SCHEMA.replace("target:", start)), plan=AnalysisPlan("?", about="transplant"))
 
     assert analysis_of("cox", {"time": "days"}, terms).planned().endswith("by transplant, adjusted for sex")
 
@@ -91,7 +91,7 @@ def patients(relapse, more=""):
 
 
 def cox(table, *, design, counts=None):
-    plan = Plan("?", design={"first-day": True} if design else {})
+    plan = AnalysisPlan("?", design={"first-day": True} if design else {})
     return analysis_of("cox", {"time": "days"}, DataSpec(table.schema, counts and {"relapse": counts}, plan=plan))
 
 
@@ -158,7 +158,7 @@ def test_people_in_whom_the_plan_calls_the_outcome_impossible_are_excluded_and_c
 
 
 def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():
-    terms = DataSpec(schema(SCHEMA), plan=Plan("?", impossible={"sex": ("male",)}))
+    terms = DataSpec(schema(SCHEMA), plan=AnalysisPlan("?", impossible={"sex": ("male",)}))
     options = {"columns": ["transplant", "sex", "transplant:sex"], "reference": {"sex": "male"}}
 
     assert new_study("logistic", {"organisations": 3, **options}, terms).fields["columns"] == ["transplant"]
@@ -167,7 +167,7 @@ def test_a_column_with_one_possible_level_is_dropped_with_its_interactions():
 def test_an_organisation_is_warned_if_the_outcome_occurred_where_the_plan_calls_it_impossible():
     table = patients(lambda frame: frame.days < 4)
     analysis = analysis_of(
-        "cox", {"time": "days"}, DataSpec(table.schema, plan=Plan("?", impossible={"sex": ("male",)}))
+        "cox", {"time": "days"}, DataSpec(table.schema, plan=AnalysisPlan("?", impossible={"sex": ("male",)}))
     )
 
     (warning,) = analysis.check_table(table, {})

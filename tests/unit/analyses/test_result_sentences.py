@@ -16,7 +16,7 @@ from fabric_fl.analyses.findings import (
     Effect,
     Estimate,
     Findings,
-    Group,
+    LevelOutcome,
     Prediction,
     Subgroups,
     Time,
@@ -27,7 +27,7 @@ from fabric_fl.analyses.registry import analysis_of
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.stats.sequential_testing import pocock
 from fabric_fl.data import DataSpec
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.participant_flow import MISSING, Exclusion, Flow
 
 SCHEMA = """columns:
@@ -46,7 +46,7 @@ ALL = Flow(1000, 1000, 3)
 
 
 def pair(with_it, without, low=None, high=None, time=None):
-    groups = Group("no", None, Estimate(without)), Group("yes", None, Estimate(with_it))
+    groups = LevelOutcome("no", None, Estimate(without)), LevelOutcome("yes", None, Estimate(with_it))
     return Comparison(groups, 1000, Estimate(with_it - without, low, high), time=time)
 
 
@@ -58,7 +58,7 @@ def column(name="therapy", ratio=0.5, p=0.004, level="yes", **more):
 def said(*columns, kind="logistic", target="died", plan=None, flow=ALL, context=None, options=None, **findings):
     columns = columns or (column(),)
     findings = {"records": 1000, "outcomes": 300, "about": columns[0].name, "coefficients": len(columns), **findings}
-    plan = Plan("?", about=findings["about"], **(plan or {}))
+    plan = AnalysisPlan("?", about=findings["about"], **(plan or {}))
     options = {"v": 4, "columns": [each.name for each in columns], **(options or {})}
     options |= {"time": "days"} if kind == "cox" else {}
     report = Report("Title", (), (), ({},), flow=flow, findings=Findings(kind, 3, columns=columns, **findings))
@@ -225,8 +225,10 @@ def test_subgroups_differ_only_if_their_differences_in_risk_do():
 
 
 def test_levels_and_squares_are_listed_and_no_two_are_compared():
-    stages = Comparison(tuple(Group(s, None, Estimate(r)) for s, r in (("1", 0.12), ("2", 0.2), ("3", 0.45))), 1000)
-    ages = Comparison(tuple(Group("", n, Estimate(r)) for n, r in ((40, 0.3), (60, 0.1), (80, 0.3))), 1000)
+    stages = Comparison(
+        tuple(LevelOutcome(s, None, Estimate(r)) for s, r in (("1", 0.12), ("2", 0.2), ("3", 0.45))), 1000
+    )
+    ages = Comparison(tuple(LevelOutcome("", n, Estimate(r)) for n, r in ((40, 0.3), (60, 0.1), (80, 0.3))), 1000)
 
     assert said(column("stage", level="2", p=1e-5), comparison=stages).lead == (
         "The risk of death differs by stage (p < 0.001): 12 in 100 with stage 1, 20 in 100 with stage 2, 45 in 100 "
@@ -239,7 +241,7 @@ def test_levels_and_squares_are_listed_and_no_two_are_compared():
 
 
 def test_a_number_has_a_direction_only_if_the_association_may_be_linear():
-    groups = Group("", 45, Estimate(0.2)), Group("", 75, Estimate(0.4))
+    groups = LevelOutcome("", 45, Estimate(0.2)), LevelOutcome("", 75, Estimate(0.4))
     age = {"comparison": Comparison(groups, 1000, Estimate(0.2, 0.1, 0.3))}
 
     assert said(column("age", 1.5, level=""), **age, link_p=0.5).sentence == (

@@ -14,7 +14,7 @@ from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.registry import new_study
 from fabric_fl.analyses.stats.min_cell_size import GroupCounts
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.data.random_rounding import keyed_uniform
 
 SCHEMA = """\
@@ -72,7 +72,7 @@ def hospitals():
 def analysed(name):
     kind, about, options = ANALYSES[name]
     tables = tables_of(hospitals(), schema(SCHEMA + ("visits" if kind == "poisson" else "died")))
-    terms = replace(told_in_threes(tables), plan=Plan("?", about=about, at=730))
+    terms = replace(told_in_threes(tables), plan=AnalysisPlan("?", about=about, at=730))
     study = new_study(kind, {"organisations": 3, **options}, terms)
     return study, run(study, tables, lambda model: study.evaluate(model).get("step", 1) <= 1e-5)[0]
 

@@ -10,7 +10,7 @@ from studies import lifelines, run, schema, statsmodels, tables_of, told_in_thre
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.presentation import Context
 from fabric_fl.analyses.registry import analysis_of, new_study
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 
 SCHEMA = """\
 columns:
@@ -43,7 +43,7 @@ def hospitals():
 
 def analysed(kind, frames, text=SCHEMA, at=None, **options):
     tables = tables_of(frames, schema(text))
-    terms = replace(told_in_threes(tables), plan=Plan("Does it help?", about="therapy", at=at))
+    terms = replace(told_in_threes(tables), plan=AnalysisPlan("Does it help?", about="therapy", at=at))
     study = new_study(kind, {"organisations": len(tables), **options}, terms)
     return study, run(study, tables, lambda model: study.evaluate(model).get("step", 1) <= 1e-5)[0]
 

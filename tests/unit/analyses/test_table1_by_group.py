@@ -10,7 +10,7 @@ from studies import run, schema, tables_of, told_in_threes
 
 from fabric_fl.analyses.errors import StudyError
 from fabric_fl.analyses.registry import new_study
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 
 pytestmark = pytest.mark.filterwarnings("ignore")  # of scipy
 
@@ -99,7 +99,7 @@ def test_no_cell_of_fewer_than_twenty_people_is_shown_or_can_be_derived():
 
 
 def test_randomised_groups_get_no_p_values():
-    report, _ = described(people(), Plan("Does b help?", about="arm", trial=True))
+    report, _ = described(people(), AnalysisPlan("Does b help?", about="arm", trial=True))
 
     assert report.header[-1].startswith("arm: c")
     assert all(record["p"] is None for record in report.records)

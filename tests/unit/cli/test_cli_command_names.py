@@ -7,7 +7,7 @@ import pytest
 from click.testing import CliRunner
 
 from fabric_fl.cli import main
-from fabric_fl.cli.support.group import Group
+from fabric_fl.cli.support.group import CommandGroup
 
 
 def typed(words):
@@ -63,7 +63,7 @@ def test_a_near_miss_gets_a_suggestion_and_runs_nothing(guess, advice):
 def test_a_group_shows_whole_summaries(path):
     result = typed(f"{path} --help")
 
-    assert isinstance(GROUPS[path], Group)
+    assert isinstance(GROUPS[path], CommandGroup)
     assert result.exit_code == 0
     assert "..." not in result.stdout.partition("\nOptions:")[2]
 

@@ -8,7 +8,7 @@ from click.testing import CliRunner
 from fabric_fl.cli import main
 from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import Plan, save
+from fabric_fl.network.plan import NetworkPlan, save
 
 FOUNDER = ("--host", "localhost", "--name", "St Mary")
 
@@ -66,7 +66,7 @@ def test_a_host_that_is_not_valid_is_named_as_the_option(up, host):
 
 
 def test_an_existing_network_is_not_replaced(up):
-    home, plan = Home.at(".network"), Plan("devnet", Consortium.default(2))
+    home, plan = Home.at(".network"), NetworkPlan("devnet", Consortium.default(2))
     home.root.mkdir()
     save(home, plan, plan)
     before = home.record.read_bytes()

@@ -13,7 +13,7 @@ from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.ledger.waiting import available_participants
 from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
-from fabric_fl.network.plan import Plan, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, resolve_ports, save
 from fabric_fl.reporting.majority import Voters
 from fabric_fl.reporting.nextstep import next_steps
 
@@ -33,7 +33,7 @@ def of(*counts: int):
 @pytest.fixture
 def run(call, clients, tmp_path):
     """Run a command as the organisation with an MSP ID, in a folder that has a network's plan."""
-    home, plan = Home.at(tmp_path), Plan("devnet", Consortium.default(len(clients)).on_free_ports())
+    home, plan = Home.at(tmp_path), NetworkPlan("devnet", Consortium.default(len(clients)).on_free_ports())
     save(home, plan, resolve_ports(home, plan))
     return lambda who, *words: call(*words, organisation=[*clients].index(who) + 1)
 

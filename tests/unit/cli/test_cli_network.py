@@ -9,7 +9,7 @@ from fabric_fl import network
 from fabric_fl.cli import main
 from fabric_fl.cli.network import first_commands
 from fabric_fl.network.engine import FABRIC_PROGRAMS
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 
 
 @pytest.fixture
@@ -59,7 +59,7 @@ def test_the_fabric_engine_says_in_a_sentence_what_is_missing(call, tmp_path):
 def test_default_devnet_ends_with_a_hint_on_how_to_use_fabric(
     call, tmp_path, monkeypatch, programs, variables, last_line
 ):
-    running = network.RunningNetwork(tmp_path / ".network", Plan("devnet", network.Consortium.default(1)))
+    running = network.RunningNetwork(tmp_path / ".network", NetworkPlan("devnet", network.Consortium.default(1)))
     monkeypatch.setattr(network, "up", lambda *_, **__: running)
     for name in programs:
         (tmp_path / name).touch(0o755)

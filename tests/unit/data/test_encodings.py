@@ -14,7 +14,7 @@ from fabric_fl.data.errors import TableError
 from fabric_fl.data.link_keys import patient_numbers, read_identifiers
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.reader import examine, read_new_records, read_table
-from fabric_fl.data.schema import Category, Group, Level, Schema, YesNo
+from fabric_fl.data.schema import Category, GroupColumn, Level, Schema, YesNo
 from fabric_fl.data.spec import DataSpec
 from fabric_fl.data.subject_ids import fingerprint, possible_fingerprints
 from fabric_fl.devices.columns import columns_of
@@ -269,7 +269,7 @@ def people(request):
 
     def read(data, options=None):
         if request.param == "group":
-            return {*read_table(data, replace(YES_NO, group=Group("patient id")), options).groups.tolist()}
+            return {*read_table(data, replace(YES_NO, group=GroupColumn("patient id")), options).groups.tolist()}
         table = read_table(data, YES_NO, options)
         if request.param == "undeclared":
             return {*patient_numbers(data, table, options)[1].tolist()}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from fabric_fl.data.formats.source import Layout
+from fabric_fl.data.formats.source import CellLayout
 from fabric_fl.data.mapping.matching import matches, sample_columns
 from fabric_fl.data.schema import Category, Level, Number, YesNo
 
@@ -16,7 +16,7 @@ STATUS = YesNo("status")
 
 def table(header, *rows):
     cells = [header.split(";"), *(row.split(";") for row in rows * 5)]
-    return sample_columns(Layout("a table", cells[:50], lambda: iter(cells), explicit=True))
+    return sample_columns(CellLayout("a table", cells[:50], lambda: iter(cells), explicit=True))
 
 
 def test_other_languages_and_short_forms_are_found():

@@ -13,7 +13,7 @@ from fabric_fl.data.errors import TableError
 from fabric_fl.data.formats.parquet import parquet_layout
 from fabric_fl.data.options import ReadingOptions
 from fabric_fl.data.reader import examine, read_table
-from fabric_fl.data.schema import Category, Group, Level, Number, Schema, YesNo
+from fabric_fl.data.schema import Category, GroupColumn, Level, Number, Schema, YesNo
 from fabric_fl.disclosure.records.history_store import AnalysisHistory, PastAnalysis
 from fabric_fl.disclosure.records.record_hashes import RecordHashes
 from fabric_fl.jobs.cleanup.table_copies import forget_patient
@@ -26,7 +26,7 @@ IDS = [line.split(",")[0] for line in (FILES / "stays.csv").read_text("utf-8").s
 AGE = Number("age", unit="years", low="0", high="120", since=("born",), until=("discharged",))
 STAY = Number("stay", unit="days", low="0", high="400", since=("admitted",), until=("discharged",))
 WARD = Category("ward", levels=(Level("Chirurgie"), Level("Säuglingsstation")))
-SCHEMA = Schema((AGE, STAY, WARD, YesNo("sick")), "sick", group=Group("patient_id"))
+SCHEMA = Schema((AGE, STAY, WARD, YesNo("sick")), "sick", group=GroupColumn("patient_id"))
 IN_BERLIN = ReadingOptions(answers={"admitted:zone": "Europe/Berlin"})
 
 

@@ -15,7 +15,7 @@ from organisations import patients
 
 import fabric_fl as fl
 from fabric_fl.jobs.lock import is_job_running
-from fabric_fl.jobs.roles.outcome import Outcome
+from fabric_fl.jobs.roles.outcome import StepOutcome
 from fabric_fl.jobs.roles.validator import ValidatorRole
 from fabric_fl.jobs.watchers.own_problems.exposed_keys import exposed_keys
 from fabric_fl.learning import describe_mlp
@@ -73,7 +73,7 @@ def unread_update(network, monkeypatch, tmp_path):
     def wait_for_south(*_):
         if any(south.private.glob("masked/*/masked.safetensors")):
             stop.set()
-        return Outcome()
+        return StepOutcome()
 
     with monkeypatch.context() as patch:
         patch.setattr(ValidatorRole, "act", wait_for_south)
@@ -94,7 +94,7 @@ def test_a_job_without_its_earlier_folder_says_so_before_its_first_step(network,
     unread_update.unlink()
     shutil.rmtree(network["South"].private)
     stop = threading.Event()
-    monkeypatch.setattr(ValidatorRole, "act", lambda *_: stop.set() or Outcome())
+    monkeypatch.setattr(ValidatorRole, "act", lambda *_: stop.set() or StepOutcome())
 
     network["South"].train("masked", "own", stop=stop, **CODE)
 

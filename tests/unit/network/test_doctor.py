@@ -25,7 +25,7 @@ from fabric_fl.network.doctor import certificates, disk, jobs, ledger, policy, p
 from fabric_fl.network.doctor.run_checks import check_ports
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.metrics import channel_metrics
-from fabric_fl.network.plan import Plan, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, resolve_ports, save
 from hlf.authority import CertificateAuthority
 from hlf.clientfiles import write_participant_file
 from hlf.devnet.identity import Organization
@@ -216,7 +216,7 @@ def test_a_company_compares_its_clock_with_the_other_companies_blob_servers(tmp_
     first, second = Consortium.default(2).organisations
     consortium = replace(Consortium.default(2), organisations=(first, replace(second, blobs=f"http://{server}")))
 
-    clocks = ledger.clocks(Home.at(tmp_path), Plan("fabric", consortium, here=("org1",)))
+    clocks = ledger.clocks(Home.at(tmp_path), NetworkPlan("fabric", consortium, here=("org1",)))
 
     (problem,) = problems(ledger.check_clocks(clocks, datetime.datetime.now(datetime.UTC)))
     assert problem.startswith("the clock of org2's blob server is ")
@@ -312,7 +312,7 @@ def test_a_port_that_somebody_took_while_the_network_was_down_is_found(tmp_path)
     port = consortium.orderers[0].port
 
     with closing(socket.create_server(("127.0.0.1", port))):
-        assert problems(check_ports(Home.at(tmp_path), Plan("devnet", consortium))) == [
+        assert problems(check_ports(Home.at(tmp_path), NetworkPlan("devnet", consortium))) == [
             f"port {port} (orderers[0]) is taken by another process"
         ]
 
@@ -321,7 +321,7 @@ def test_doctor_prints_findings_as_lines_or_json_and_exits_with_1(tmp_path, monk
     monkeypatch.setattr(disk, "_FULL_PERCENT", 101)  # whatever this machine has
     monkeypatch.setattr("fabric_fl.extras.tff_platform_problem", lambda: "")
     home = Home.at(tmp_path)
-    asked = Plan("devnet", Consortium.default(1).on_free_ports())
+    asked = NetworkPlan("devnet", Consortium.default(1).on_free_ports())
     save(home, asked, resolve_ports(home, asked))
 
     shown = CliRunner().invoke(main, ["doctor", "--home", str(tmp_path)])

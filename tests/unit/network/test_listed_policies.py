@@ -22,7 +22,7 @@ from fabric_fl.network.doctor.finding import Weakness
 from fabric_fl.network.doctor.lists import check_lists
 from fabric_fl.network.fabric import configupdate, genesis, listed_policies
 from fabric_fl.network.fabric.configupdate import with_change
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Topology, local_ports
 from hlf import policydsl
 from hlf.channel.channelconfig import ChannelConfig
@@ -72,7 +72,7 @@ def new_channel(endorsement="majority"):
     """Return a channel of three with the policies of today's configtx.yaml."""
     consortium = replace(Consortium.default(3), endorsement=endorsement)
     topology = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 1))
-    profile = genesis.settings(consortium, topology, Layout.of(Home.at("unused")), (3, 1))["Profiles"]["Channel"]
+    profile = genesis.settings(consortium, topology, FabricLayout.of(Home.at("unused")), (3, 1))["Profiles"]["Channel"]
     return with_policies(
         described(3), **{name: each["Rule"] for name, each in profile["Application"]["Policies"].items()}
     )

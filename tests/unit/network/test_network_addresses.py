@@ -11,11 +11,11 @@ from fabric_fl.network.consortium import Address
 from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkChangedError
 from fabric_fl.network.fabric import peerconfig, proxy
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.placement import write_placements
 from fabric_fl.network.fabric.topology import load_topology
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import Plan, load, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, load, resolve_ports, save
 from fabric_fl.network.store.served import address_of, assign_store, decide_stores, served_stores, store_notices
 from hlf.osutil.ports import free_ports
 from hlf.osutil.tunnel import Route
@@ -36,14 +36,14 @@ def planned(**changes):
         else replace(each, **changes[each.name])
         for number, each in enumerate(Consortium.default(2).organisations, start=1)
     ]
-    return Plan("fabric", Consortium(tuple(organisations), ()), here=("org1",), listen=changes.get("listen", ()))
+    return NetworkPlan("fabric", Consortium(tuple(organisations), ()), here=("org1",), listen=changes.get("listen", ()))
 
 
 def up(home, requested):
     """Do what `network up` does before it starts a process, and return the URLs that it would serve."""
     plan = resolve_ports(home, requested)
     decide_stores(plan, home)
-    write_placements(plan, Layout.of(home))
+    write_placements(plan, FabricLayout.of(home))
     save(home, requested, plan)
     write_participant_files(home, plan)
     return [store.url for store in served_stores(plan, home)]
@@ -61,7 +61,7 @@ def test_a_new_network_chooses_an_address_that_follows_its_peers_host(home):
 
 
 def test_a_network_on_one_machine_serves_no_store(home):
-    assert up(home, Plan("fabric", Consortium.default(2))) == []
+    assert up(home, NetworkPlan("fabric", Consortium.default(2))) == []
 
 
 def test_a_port_in_use_stays_with_the_companys_web_server_even_while_that_is_down(home):
@@ -113,7 +113,7 @@ def test_the_own_store_follows_into_a_bucket_and_back(home):
 
 @pytest.mark.parametrize("is_new", [True, False], ids=["new", "of an earlier release"])
 def test_a_new_ca_listens_only_on_loopback_unless_its_operator_opens_it(home, is_new):
-    layout = Layout.of(home)
+    layout = FabricLayout.of(home)
 
     def listens(port, **changes):
         up(home, planned(org1={"ca": Address(PUBLIC, port)}, **changes))
@@ -130,7 +130,7 @@ def test_a_new_ca_listens_only_on_loopback_unless_its_operator_opens_it(home, is
 
 
 def peer_settings(home):
-    topology = load_topology(load(home).consortium, Layout.of(home))
+    topology = load_topology(load(home).consortium, FabricLayout.of(home))
     return peerconfig.settings(topology.peers[0], topology, "peer", "builder", (3, 1))["peer"]
 
 
@@ -172,7 +172,7 @@ def test_the_number_of_orderers_can_change_only_in_a_network_of_several_machines
 
 def test_the_nodes_get_the_proxy_for_the_members_that_need_it_until_it_is_emptied(home, monkeypatch):
     up(home, planned(org2={"peers": (Address(PUBLIC, 7051),)}))
-    layout = Layout.of(home)
+    layout = FabricLayout.of(home)
     topology = load_topology(load(home).consortium, layout)
     monkeypatch.setattr(proxy, "is_directly_reachable", lambda _: False)
     monkeypatch.setattr(
@@ -193,7 +193,7 @@ def test_the_nodes_get_the_proxy_for_the_members_that_need_it_until_it_is_emptie
 @pytest.mark.parametrize("is_up", [False, True], ids=["down", "reached in both ways"])
 def test_a_member_is_not_sent_through_a_proxy_that_none_needs(home, monkeypatch, is_up):
     up(home, planned(org2={"peers": (Address(PUBLIC, 7051),)}))
-    layout = Layout.of(home)
+    layout = FabricLayout.of(home)
     topology = load_topology(load(home).consortium, layout)
     proxied = Route("http://proxy:3128", is_certain=is_up)
     monkeypatch.setattr(proxy, "is_directly_reachable", lambda _: is_up)

@@ -27,7 +27,7 @@ from fabric_fl.network.engine import CLIENT_PROGRAMS, choose_engine
 from fabric_fl.network.errors import DockerError, EngineError, NetworkChangedError, NoNetworkError, NotReadyError
 from fabric_fl.network.fabric.containers import chaincode_image
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.plan import Plan, load, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, load, resolve_ports, save
 from fabric_fl.network.runner import runner_of
 from fabric_fl.network.store.store_profile import write_store_profiles
 from fabric_fl.network.supervision import Supervisor
@@ -52,7 +52,9 @@ def docker(tmp_path, monkeypatch):
 @pytest.fixture
 def programs(home):
     engine = FabricEngine({}, "docker")
-    return engine.programs(Plan("fabric", replace(Consortium.default(2), fabric=Versions("2.5.12", "1.5.15"))), home)
+    return engine.programs(
+        NetworkPlan("fabric", replace(Consortium.default(2), fabric=Versions("2.5.12", "1.5.15"))), home
+    )
 
 
 def lay_what_enrolment_lays(home):
@@ -220,7 +222,7 @@ def from_a_wheel(programs):
 @pytest.fixture
 def store(home):
     """The program of a company's store."""
-    plan = Plan("fabric", Consortium.default(1), here=("org1",))
+    plan = NetworkPlan("fabric", Consortium.default(1), here=("org1",))
     return next(each for each in FabricEngine({}, "docker").programs(plan, home) if each.name == "blobs-org1")
 
 
@@ -231,7 +233,7 @@ def test_the_store_gets_no_secret_but_its_own_key_and_the_clients(home, store):
     (own / "connection.json").write_text(json.dumps({"certificateAuthorities": {"ca": authority}}))
     write_participant_file(own, "Org1MSP", "fl", "fl", {}, readers=["AuditMSP"])
 
-    write_store_profiles(Plan("fabric", Consortium.default(1), here=("org1",)), home)
+    write_store_profiles(NetworkPlan("fabric", Consortium.default(1), here=("org1",)), home)
 
     (service,) = services(home, [store]).values()
     mounted = {Path(mount["source"]).relative_to(home.root).as_posix() for mount in service["volumes"]}
@@ -256,7 +258,7 @@ def test_the_stores_image_has_no_extras_but_the_large_one_also_serves(home, stor
 
 def test_the_service_runs_beside_the_containers_and_ends_with_them(home, programs, docker):
     lay_what_enrolment_lays(home)
-    plan = Plan("fabric", Consortium.default(2), runtime="docker")
+    plan = NetworkPlan("fabric", Consortium.default(2), runtime="docker")
     save(home, plan, plan)
     runner = Compose(home)
     runner.prepare(programs, print)
@@ -421,7 +423,7 @@ def test_a_separate_docker_compose_is_named_with_its_version(docker, tmp_path, v
 )
 def test_up_and_doctor_reject_an_unsupported_engine_but_down_uses_it(home, docker, tmp_path, question, answer, problem):
     (docker.place / question).write_text(answer)
-    asked = Plan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
+    asked = NetworkPlan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
     save(home, asked, resolve_ports(home, asked))
     home.compose_file.touch()
 
@@ -442,7 +444,7 @@ def test_up_and_doctor_reject_an_unsupported_engine_but_down_uses_it(home, docke
 )
 def test_doctor_warns_of_an_untested_engine(home, docker, question, answer, untested):
     (docker.place / question).write_text(answer)
-    asked = Plan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
+    asked = NetworkPlan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
     save(home, asked, resolve_ports(home, asked))
 
     warnings = next(check for check in examine(home.root) if check.name == "Docker").warnings
@@ -450,7 +452,7 @@ def test_doctor_warns_of_an_untested_engine(home, docker, question, answer, unte
 
 
 def test_a_request_for_docker_does_not_start_an_earlier_devnet(home, docker, tmp_path, monkeypatch):
-    earlier = Plan("devnet", Consortium.default(1).on_free_ports())
+    earlier = NetworkPlan("devnet", Consortium.default(1).on_free_ports())
     save(home, earlier, resolve_ports(home, earlier))
     for name, value in (clients(tmp_path / "fabric") | {"ENGINE": ""}).items():
         monkeypatch.setenv(name, value)
@@ -523,7 +525,7 @@ def test_runner_is_the_one_that_the_last_up_used(home, programs, docker):
     runner.run(programs)
 
     assert isinstance(runner_of(home), Compose)
-    asked = Plan("fabric", Consortium.default(2), runtime="docker")
+    asked = NetworkPlan("fabric", Consortium.default(2), runtime="docker")
     save(home, asked, resolve_ports(home, asked))
     assert load(home).runtime == "docker"
     assert network.down(home.root, wipe=True) is True
@@ -532,7 +534,7 @@ def test_runner_is_the_one_that_the_last_up_used(home, programs, docker):
 
 
 def test_the_doctor_says_when_docker_does_not_answer(home, docker):
-    asked = Plan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
+    asked = NetworkPlan("fabric", Consortium.default(2).on_free_ports(), runtime="docker")
     save(home, asked, resolve_ports(home, asked))
     assert [finding.name for finding in examine(home.root)][-2:] == ["ports", "processes"]
     docker.mark("silent")
@@ -544,7 +546,7 @@ def test_the_doctor_says_when_docker_does_not_answer(home, docker):
 
 
 def test_docker_in_place_of_a_native_network_is_another_network(home):
-    asked = Plan("fabric", Consortium.default(2))
+    asked = NetworkPlan("fabric", Consortium.default(2))
     save(home, asked, resolve_ports(home, asked))
 
     with pytest.raises(NetworkChangedError, match="runtime was native, now docker"):
@@ -552,7 +554,7 @@ def test_docker_in_place_of_a_native_network_is_another_network(home):
 
 
 def test_another_version_of_fabric_is_an_upgrade_of_the_same_network(home):
-    asked = Plan("fabric", replace(Consortium.default(1), fabric=Versions("3.1.4", "1.5.21")))
+    asked = NetworkPlan("fabric", replace(Consortium.default(1), fabric=Versions("3.1.4", "1.5.21")))
     save(home, asked, resolve_ports(home, asked))
     newer = replace(asked, consortium=replace(asked.consortium, fabric=Versions("3.1.5", "1.5.21")))
 

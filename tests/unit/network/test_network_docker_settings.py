@@ -21,7 +21,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.docker import composefile
 from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric.engine import FabricEngine
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from fabric_fl.network.supervision import render
 from fl_chaincode.release import rules_digest
 
@@ -85,7 +85,7 @@ def renderings(request, tmp_path):
     """The effective settings of every node, natively and in Docker."""
     home = Home.at(tmp_path / "home")
     home.root.mkdir()
-    plan = Plan("fabric", request.param())
+    plan = NetworkPlan("fabric", request.param())
     binaries = {name: tmp_path / "bin" / name for name in FABRIC_PROGRAMS}
     binaries["peer"].parent.mkdir()
     binaries["peer"].write_text(f"#!/bin/sh\necho 'Version: {(plan.consortium.fabric or Versions()).version}'\n")

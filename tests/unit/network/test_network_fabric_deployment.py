@@ -13,18 +13,18 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.deployment import Deployment, package_of
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.fabric.tools import ToolError, Tools, retry_until
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.plan import Plan, save
+from fabric_fl.network.plan import NetworkPlan, save
 from fabric_fl.network.program import program_environment
 
 
 @pytest.fixture
 def home(tmp_path):
     place = Home.at(tmp_path)
-    Layout.of(place).root.mkdir()
+    FabricLayout.of(place).root.mkdir()
     return place
 
 
@@ -186,10 +186,10 @@ def test_a_program_that_says_no_version_is_refused(tmp_path):
 def test_orderer_joins_the_channel_unless_it_has_joined_or_must_rejoin(status, must_rejoin, calls, has_joined, home):
     script = f"""case $2 in list) echo "Status: {status}";; *) echo "Status: 201";; esac; echo '{{"name": "fl"}}'"""
     tools = program(home.root, "osnadmin", f'echo "$2" >> {home.root}/calls; {script}')
-    consortium, layout = Consortium.default(1), Layout.of(home)
+    consortium, layout = Consortium.default(1), FabricLayout.of(home)
     (orderer,) = Topology.of(consortium, dict.fromkeys(local_ports(consortium), 20_000)).orderers
     consenter = new_orderer("A", str(orderer.address))
-    save(home, Plan("fabric", consortium), Plan("fabric", consortium))
+    save(home, NetworkPlan("fabric", consortium), NetworkPlan("fabric", consortium))
     (layout.node(orderer.name) / "tls").mkdir(parents=True)
     (layout.node(orderer.name) / "tls" / "server.crt").write_text(consenter.certificate)
     layout.genesis.write_bytes(block_with(channel_with(A=[consenter])))

@@ -13,7 +13,7 @@ import pytest
 from fabric_fl.network import Consortium
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric import connections, programs
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.package import package
 from fl_chaincode.release import RELEASE, rules_digest
 
@@ -84,7 +84,7 @@ def run(step: str, *arguments: Path, **environment: str) -> subprocess.Completed
 
 def test_release_puts_in_address_and_keys_that_are_this_peers_own(built, tmp_path):
     folder = built(package("fl", "ab12").content)
-    layout = Layout.of(Home.at(tmp_path / "home"))
+    layout = FabricLayout.of(Home.at(tmp_path / "home"))
     own = Consortium.default(2).organisations[1]
     client = layout.chaincode("org2") / "client"
     client.mkdir(parents=True)

@@ -17,7 +17,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.engine import FABRIC_PROGRAMS, choose_engine
 from fabric_fl.network.errors import ConsortiumError, EngineError, NetworkChangedError, NoNetworkError, PortTakenError
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import Plan, load, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, load, resolve_ports, save
 from hlf.devnet.config import DevnetConfig
 from hlf.osutil.ports import is_free
 from hlf.profile import ParticipantFile
@@ -30,7 +30,7 @@ def home(tmp_path):
     return Home.at(tmp_path)
 
 
-def lay(home: Home, plan: Plan) -> None:
+def lay(home: Home, plan: NetworkPlan) -> None:
     save(home, plan, resolve_ports(home, plan))
 
 
@@ -48,7 +48,7 @@ def on_any_port(organisations: int = 2) -> Consortium:
 
 
 def test_the_ports_that_the_first_up_chose_stay(home):
-    asked = Plan("devnet", on_any_port())
+    asked = NetworkPlan("devnet", on_any_port())
 
     first = resolve_ports(home, asked)
     save(home, asked, first)
@@ -58,23 +58,23 @@ def test_the_ports_that_the_first_up_chose_stay(home):
 
 
 def test_another_network_in_the_same_directory_is_refused_and_the_difference_named(home):
-    lay(home, Plan("devnet", Consortium.default(2)))
+    lay(home, NetworkPlan("devnet", Consortium.default(2)))
 
     with pytest.raises(NetworkChangedError, match=r"another network: memory was False, now True\n"):
-        resolve_ports(home, Plan("devnet", Consortium.default(2), memory=True))
+        resolve_ports(home, NetworkPlan("devnet", Consortium.default(2), memory=True))
     moved = Consortium.default(2).on_free_ports()
     with pytest.raises(NetworkChangedError, match=r"org2.ca was localhost:7064, now localhost:\d+") as refused:
-        resolve_ports(home, Plan("devnet", moved))
+        resolve_ports(home, NetworkPlan("devnet", moved))
     assert f"`fabric-fl network up --home {home.root}-2`" in refused.value.remedy
     with pytest.raises(NetworkChangedError, match=r"org2 \(Org2MSP\) is missing"):
-        resolve_ports(home, Plan("devnet", Consortium.default(1)))
+        resolve_ports(home, NetworkPlan("devnet", Consortium.default(1)))
 
 
 def test_devnet_adds_new_organisations_and_the_others_keep_their_ports(home):
-    lay(home, Plan("devnet", on_any_port(2)))
+    lay(home, NetworkPlan("devnet", on_any_port(2)))
     before = load(home).consortium
 
-    grown = resolve_ports(home, Plan("devnet", on_any_port(3))).consortium
+    grown = resolve_ports(home, NetworkPlan("devnet", on_any_port(3))).consortium
 
     assert grown.organisations[:2] == before.organisations
     assert grown.orderers == before.orderers
@@ -84,16 +84,18 @@ def test_devnet_adds_new_organisations_and_the_others_keep_their_ports(home):
 
 def test_a_newcomer_brings_a_process_of_its_own_for_a_chaincode_that_others_run(home):
     assets = [ExternalChaincode("assets", f"org{number}", f"h:{number}") for number in (1, 2, 3)]
-    lay(home, Plan("devnet", Consortium.default(2), chaincodes=tuple(assets[:2])))
+    lay(home, NetworkPlan("devnet", Consortium.default(2), chaincodes=tuple(assets[:2])))
 
-    assert resolve_ports(home, Plan("devnet", Consortium.default(3), chaincodes=tuple(assets))).chaincodes == tuple(
-        assets
-    )
+    assert resolve_ports(
+        home, NetworkPlan("devnet", Consortium.default(3), chaincodes=tuple(assets))
+    ).chaincodes == tuple(assets)
     with pytest.raises(NetworkChangedError, match="chaincodes was"):
-        resolve_ports(home, Plan("devnet", Consortium.default(2), chaincodes=tuple(assets[:1])))
+        resolve_ports(home, NetworkPlan("devnet", Consortium.default(2), chaincodes=tuple(assets[:1])))
 
 
-@pytest.mark.parametrize("network", [Plan("devnet", Consortium.default(2), memory=True), Plan("fabric", CONSORTIUM)])
+@pytest.mark.parametrize(
+    "network", [NetworkPlan("devnet", Consortium.default(2), memory=True), NetworkPlan("fabric", CONSORTIUM)]
+)
 def test_in_memory_devnet_and_single_machine_fabric_reject_new_organisations(home, network):
     lay(home, network)
 
@@ -105,13 +107,13 @@ def test_in_memory_devnet_and_single_machine_fabric_reject_new_organisations(hom
 def test_an_organisation_gets_more_peers_and_keeps_those_that_it_has(home, here):
     first, second = CONSORTIUM.organisations
     two = replace(first, peers=(*first.peers, Address("localhost", 7151)))
-    lay(home, Plan("fabric", CONSORTIUM, here=here))
-    asked = Plan("fabric", replace(CONSORTIUM, organisations=(two, second)), here=here)
+    lay(home, NetworkPlan("fabric", CONSORTIUM, here=here))
+    asked = NetworkPlan("fabric", replace(CONSORTIUM, organisations=(two, second)), here=here)
 
     assert resolve_ports(home, asked) == asked
     save(home, asked, asked)
     with pytest.raises(NetworkChangedError, match=r"org1.peers was localhost:7051, localhost:7151, now localhost:7051"):
-        resolve_ports(home, Plan("fabric", CONSORTIUM, here=here))
+        resolve_ports(home, NetworkPlan("fabric", CONSORTIUM, here=here))
 
 
 def test_a_directory_without_a_network_has_nothing_to_show(home):
@@ -130,7 +132,7 @@ def test_wiping_deletes_a_network_and_nothing_else(tmp_path):
     (tmp_path / "network").mkdir()
     (tmp_path / "papers").mkdir()
     (tmp_path / "papers" / "thesis").write_text("irreplaceable")
-    lay(Home.at(tmp_path / "network"), Plan("devnet", Consortium.default(1)))
+    lay(Home.at(tmp_path / "network"), NetworkPlan("devnet", Consortium.default(1)))
 
     assert down(tmp_path / "papers", wipe=True) is False
     assert down(tmp_path / "network", wipe=True) is False
@@ -140,7 +142,7 @@ def test_wiping_deletes_a_network_and_nothing_else(tmp_path):
 
 
 def test_down_without_wipe_keeps_the_state(home):
-    lay(home, Plan("devnet", Consortium.default(1)))
+    lay(home, NetworkPlan("devnet", Consortium.default(1)))
 
     down(home.root)
 
@@ -224,11 +226,11 @@ def test_devnet_refuses_what_it_cannot_run(extra):
         consortium = replace(consortium, organisations=(replace(consortium.organisations[0], peers=two),))
 
     with pytest.raises(EngineError, match="devnet has one"):
-        DevnetEngine().check(Plan("devnet", consortium))
+        DevnetEngine().check(NetworkPlan("devnet", consortium))
 
 
 def test_devnet_executes_the_contract_unless_somebody_else_runs_a_process_of_it(home):
-    plan = Plan(
+    plan = NetworkPlan(
         "devnet",
         Consortium.default(2),
         memory=True,
@@ -256,7 +258,9 @@ def test_devnet_configuration_follows_the_consortium(home):
         batch=Batch(max_messages=7, max_bytes=4096, preferred_bytes=2048, timeout_ms=250),
     )
 
-    config = DevnetConfig.from_json(json.dumps(render(Plan("devnet", consortium), home, Definition("fl_1.0:ab", 3))))
+    config = DevnetConfig.from_json(
+        json.dumps(render(NetworkPlan("devnet", consortium), home, Definition("fl_1.0:ab", 3)))
+    )
 
     assert (config.channel, config.endorsement, config.orderer.port) == ("trial", "all", 7050)
     assert [
@@ -274,7 +278,7 @@ def test_devnet_configuration_follows_the_consortium(home):
 
 
 def test_devnet_of_an_earlier_version_is_not_restarted_for_a_renamed_setting(home):
-    plan = Plan("devnet", Consortium.default(2), memory=True)
+    plan = NetworkPlan("devnet", Consortium.default(2), memory=True)
 
     (program,) = DevnetEngine().programs(plan, home)
 
@@ -285,7 +289,7 @@ def test_devnet_of_an_earlier_version_is_not_restarted_for_a_renamed_setting(hom
 
 
 def test_changed_contract_is_the_next_sequence_on_devnet(home, monkeypatch):
-    plan, engine = Plan("devnet", Consortium.default(2)), DevnetEngine()
+    plan, engine = NetworkPlan("devnet", Consortium.default(2)), DevnetEngine()
 
     def up() -> tuple[int, str, str]:
         (program,) = engine.programs(plan, home)
@@ -307,7 +311,7 @@ def test_changed_contract_is_the_next_sequence_on_devnet(home, monkeypatch):
 def test_a_new_member_raises_the_chaincode_sequence_if_the_policy_names_all_members(home):
     def sequences(members: int, endorsement: str) -> dict[str, int]:
         consortium = replace(Consortium.default(members), endorsement=endorsement)
-        plan = Plan("devnet", consortium, chaincodes=(ExternalChaincode("basic", "org1", "127.0.0.1:8"),))
+        plan = NetworkPlan("devnet", consortium, chaincodes=(ExternalChaincode("basic", "org1", "127.0.0.1:8"),))
         DevnetEngine().programs(plan, home)
         config = json.loads((home.root / "devnet.json").read_text())
         return {chaincode["name"]: chaincode["sequence"] for chaincode in config["chaincodes"]}
@@ -321,7 +325,7 @@ def test_a_new_member_raises_the_chaincode_sequence_if_the_policy_names_all_memb
 
 
 def test_a_ledger_in_memory_is_not_upgraded_because_it_would_be_lost(home, monkeypatch):
-    plan, engine = Plan("devnet", Consortium.default(2), memory=True), DevnetEngine()
+    plan, engine = NetworkPlan("devnet", Consortium.default(2), memory=True), DevnetEngine()
 
     before = engine.programs(plan, home)
     monkeypatch.setattr(devnet, "rules_digest", lambda: "07" * 32)
@@ -330,14 +334,14 @@ def test_a_ledger_in_memory_is_not_upgraded_because_it_would_be_lost(home, monke
 
 
 def test_a_network_whose_contract_others_run_in_part_is_not_upgraded_by_every_up(home):
-    plan = Plan("devnet", Consortium.default(2), chaincodes=(ExternalChaincode("fl", "org2", "127.0.0.1:9"),))
+    plan = NetworkPlan("devnet", Consortium.default(2), chaincodes=(ExternalChaincode("fl", "org2", "127.0.0.1:9"),))
     (home.root / "devnet").mkdir()
 
     assert DevnetEngine().programs(plan, home) == DevnetEngine().programs(plan, home)
 
 
 def test_participant_files_name_the_own_store_and_the_others_and_are_never_overwritten(home):
-    plan = Plan("devnet", Consortium.default(3))
+    plan = NetworkPlan("devnet", Consortium.default(3))
     write_participant_files(home, plan)
     path = home.root / "org2" / "participant.json"
     record = json.loads(path.read_text())
@@ -383,7 +387,7 @@ BY_HAND = """{ "schema": 1, "msp_id": "Org1MSP",
 def test_new_members_stores_are_added_to_participant_json_without_other_changes(home, before, after, encoding):
     third = Consortium.default(3).organisations[2]
     organisations = (*Consortium.default(2).organisations, replace(third, blobs="https://org3.example"))
-    plan, told = Plan("fabric", replace(Consortium.default(3), organisations=organisations)), []
+    plan, told = NetworkPlan("fabric", replace(Consortium.default(3), organisations=organisations)), []
     path = home.root / "org1" / "participant.json"
     path.parent.mkdir()
     path.write_bytes((BY_HAND % before).encode(encoding))
@@ -402,7 +406,7 @@ def test_a_file_that_cannot_be_read_stays_as_it_is_and_is_named(home):
     path.parent.mkdir()
     path.write_text('{"stores": ')
 
-    write_participant_files(home, Plan("devnet", Consortium.default(2)), told.append)
+    write_participant_files(home, NetworkPlan("devnet", Consortium.default(2)), told.append)
 
     assert path.read_text() == '{"stores": '
     assert str(path) in told[0]
@@ -421,7 +425,7 @@ def test_an_organisation_writes_into_its_bucket_and_beside_its_web_server(home, 
     first, second = Consortium.default(2).organisations
     consortium = replace(Consortium.default(2), organisations=(replace(first, blobs=blobs), second))
 
-    write_participant_files(home, Plan("devnet", consortium))
+    write_participant_files(home, NetworkPlan("devnet", consortium))
 
     own, other = (json.loads((home.root / name / "participant.json").read_text()) for name in ("org1", "org2"))
     assert (own["store"], other["stores"]["Org1MSP"]) == (store, blobs)

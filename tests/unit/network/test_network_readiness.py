@@ -11,7 +11,7 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NotReadyError
 from fabric_fl.network.fabric.channel import ChannelJoiner
 from fabric_fl.network.fabric.tools import ToolError
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from hlf.gateway import EndorseError, EvaluateError
 
 DENIED = "Error: received bad response, status 500: access denied for [GetChainInfo][fl]"
@@ -67,7 +67,13 @@ def test_an_organisation_that_has_not_approved_is_waited_for_only_at_the_foundin
     monkeypatch.setattr(readiness, "committed_definition", lambda *_: (sequence, approvals))
     monkeypatch.setattr(readiness, "endorse_with_all", lambda *given: "" if "Org3MSP" in given[3] else "no peers")
     told = []
-    arguments = Home.at(tmp_path), Plan("fabric", Consortium.default(3), here=("org1",)), 60, lambda: "", told.append
+    arguments = (
+        Home.at(tmp_path),
+        NetworkPlan("fabric", Consortium.default(3), here=("org1",)),
+        60,
+        lambda: "",
+        told.append,
+    )
 
     if sequence == 1:
         with pytest.raises(NotReadyError):
@@ -91,5 +97,5 @@ def test_founders_that_start_at_the_same_moment_all_succeed(tmp_path, clock, mon
     monkeypatch.setattr("hlf.gateway.connect", lambda _: gateway)
 
     with nullcontext() if is_written_elsewhere else pytest.raises(EndorseError, match="do not match"):
-        readiness.init_consortium(Home.at(tmp_path), Plan("fabric", Consortium.default(2)))
+        readiness.init_consortium(Home.at(tmp_path), NetworkPlan("fabric", Consortium.default(2)))
     assert clock.now == (1 if is_written_elsewhere else 6)

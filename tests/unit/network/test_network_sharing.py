@@ -18,9 +18,9 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import ConsortiumError, NetworkChangedError
 from fabric_fl.network.fabric import bootstrap_bundle
 from fabric_fl.network.fabric.enrolment import enrolments
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.topology import Topology, local_ports
-from fabric_fl.network.plan import Plan, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, resolve_ports, save
 from hlf import protoutil
 from hlf.authority import CertificateAuthority, subject_name
 from hlf.certificates import certificate_pem
@@ -85,8 +85,8 @@ class Machine:
     """An organisation's, with its certificates made."""
 
     def __init__(self, root, name):
-        self.plan = Plan("fabric", CONSORTIUM, here=(name,))
-        self.layout = Layout.of(Home.at(root / name))
+        self.plan = NetworkPlan("fabric", CONSORTIUM, here=(name,))
+        self.layout = FabricLayout.of(Home.at(root / name))
         self.name = name
         self.authority = CertificateAuthority.create(f"ca-{name}", name)
         self.tools = Tools(nonce=root.name + name)
@@ -312,7 +312,7 @@ def test_bundle_that_replaces_a_known_certificate_is_rejected(machines, tmp_path
 
 def test_share_fails_on_a_machine_that_runs_every_organisation(machines):
     with pytest.raises(ExchangeError, match="runs every organisation here"):
-        bootstrap_bundle.pack(Plan("fabric", CONSORTIUM), TOPOLOGY, machines[0].layout)
+        bootstrap_bundle.pack(NetworkPlan("fabric", CONSORTIUM), TOPOLOGY, machines[0].layout)
 
 
 def test_machine_runs_and_enrols_only_its_own_organisation(tmp_path):
@@ -334,7 +334,7 @@ def test_machine_runs_and_enrols_only_its_own_organisation(tmp_path):
 
 def test_other_organisations_may_be_added_or_removed_on_separate_machines(tmp_path):
     home = Home.at(tmp_path)
-    asked = Plan("fabric", CONSORTIUM, here=("org1",))
+    asked = NetworkPlan("fabric", CONSORTIUM, here=("org1",))
     save(home, asked, resolve_ports(home, asked))
     fewer = replace(asked, consortium=replace(CONSORTIUM, organisations=CONSORTIUM.organisations[:2]))
 

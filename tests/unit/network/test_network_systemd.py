@@ -16,7 +16,7 @@ from fabric_fl.network import Consortium, NetworkError, orphans, supervision
 from fabric_fl.network.directory import Home
 from fabric_fl.network.doctor.service import check_unit, network_is_down
 from fabric_fl.network.errors import NoNetworkError
-from fabric_fl.network.plan import Plan, resolve_ports, save
+from fabric_fl.network.plan import NetworkPlan, resolve_ports, save
 from fabric_fl.network.site import installation
 from fabric_fl.network.site.programs import ServiceSettings
 from fabric_fl.network.site.starting import start_service
@@ -33,7 +33,7 @@ def planned(folder, **fields) -> Home:
     """A network that was asked for and not yet started."""
     home = Home.at(folder)
     folder.mkdir(parents=True)
-    asked = Plan("devnet", Consortium.default(1), **fields)
+    asked = NetworkPlan("devnet", Consortium.default(1), **fields)
     save(home, asked, resolve_ports(home, asked))
     return home
 

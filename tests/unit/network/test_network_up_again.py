@@ -11,10 +11,10 @@ from fabric_fl.network.directory import Home
 from fabric_fl.network.errors import NetworkChangedError
 from fabric_fl.network.fabric.package import package
 from fabric_fl.network.participantfile import write_participant_files
-from fabric_fl.network.plan import Plan, load, resolve_ports, save, save_without
+from fabric_fl.network.plan import NetworkPlan, load, resolve_ports, save, save_without
 from fl_chaincode.release import rules_digest
 
-COMPANY = Plan("fabric", Consortium.default(3), here=("org2",))
+COMPANY = NetworkPlan("fabric", Consortium.default(3), here=("org2",))
 
 
 class Settled(Exception):  # noqa: N818 -- not an error
@@ -42,7 +42,7 @@ def home(tmp_path, monkeypatch):
 
 @pytest.mark.parametrize(
     "plan",
-    [COMPANY, replace(COMPANY, runtime="docker"), Plan("devnet", Consortium.default(5), memory=True)],
+    [COMPANY, replace(COMPANY, runtime="docker"), NetworkPlan("devnet", Consortium.default(5), memory=True)],
     ids=["company", "docker", "five in memory"],
 )
 def test_up_without_options_repeats_the_last_up(home, monkeypatch, plan):
@@ -55,7 +55,7 @@ def test_up_without_options_repeats_the_last_up(home, monkeypatch, plan):
     assert result.exception.args == (plan,)
 
 
-@pytest.mark.parametrize("plan", [COMPANY, replace(COMPANY, here=()), Plan("devnet", Consortium.default(3))])
+@pytest.mark.parametrize("plan", [COMPANY, replace(COMPANY, here=()), NetworkPlan("devnet", Consortium.default(3))])
 def test_deleting_is_only_mentioned_for_a_trial_on_devnet(home, plan):
     save(home, plan, plan)
 

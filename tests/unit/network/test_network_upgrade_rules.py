@@ -11,7 +11,7 @@ from peer_program import Peers
 from fabric_fl.network import Consortium, UpgradeError
 from fabric_fl.network.directory import Home
 from fabric_fl.network.fabric.deployment import Deployment
-from fabric_fl.network.fabric.layout import Layout
+from fabric_fl.network.fabric.layout import FabricLayout
 from fabric_fl.network.fabric.package import package, release_of
 from fabric_fl.network.fabric.rules import Rules, Served, delete_unused_copies, load_served, save_served
 from fabric_fl.network.fabric.topology import Topology, local_ports
@@ -151,7 +151,7 @@ def test_releases_are_compared_as_numbers_and_an_unnamed_one_is_the_earliest():
 def test_a_definition_of_0_3_0_is_served_only_by_those_that_approved_it(tmp_path):
     peers, home, old = Peers(committed=1), Home.at(tmp_path), package("fl")
     peers.approved["Org1MSP", 1] = old.id
-    Layout.of(home).root.mkdir()
+    FabricLayout.of(home).root.mkdir()
 
     def current(name):
         deployment = Deployment(peers, "fl", TOPOLOGY, home, time.monotonic() + 5, str, TOPOLOGY.part([name]))
@@ -192,7 +192,7 @@ def test_a_copy_of_the_rules_is_compiled_and_only_its_owner_can_enter_its_folder
     finally:
         os.umask(before)
 
-    paths = list(Layout.of(home).contracts.rglob("*"))
+    paths = list(FabricLayout.of(home).contracts.rglob("*"))
     endings = [path.suffix for path in paths]
     assert endings.count(".pyc") == endings.count(".py") > 0
     assert {path.stat().st_mode & 0o777 for path in paths if path.is_dir()} == {0o700}

@@ -17,7 +17,7 @@ from fabric_fl.network.engine import FABRIC_PROGRAMS
 from fabric_fl.network.fabric import peer_watch
 from fabric_fl.network.fabric.engine import FabricEngine
 from fabric_fl.network.fabric.watched_peer import WatchedPeer
-from fabric_fl.network.plan import Plan
+from fabric_fl.network.plan import NetworkPlan
 from hlf.gateway import EvaluateError
 
 PEER = "peer0-org1"
@@ -144,7 +144,7 @@ def peer_command(folder, consortium):
     (folder / "peer").write_text(f"#!/bin/sh\n{version}\n{node}\n")
     (folder / "peer").chmod(0o755)
     engine = FabricEngine({name: folder / name for name in FABRIC_PROGRAMS})
-    programs = engine.programs(Plan("fabric", consortium), Home.at(folder))
+    programs = engine.programs(NetworkPlan("fabric", consortium), Home.at(folder))
     return next(each.command for each in programs if each.name == PEER)
 
 

@@ -19,7 +19,7 @@ from fabric_fl.analyses.registry import analysis_of, new_study, read_study
 from fabric_fl.analyses.report import Report
 from fabric_fl.analyses.text.headline import prediction_headline
 from fabric_fl.data import DataSpec
-from fabric_fl.data.analysis_plan import Plan
+from fabric_fl.data.analysis_plan import AnalysisPlan
 from fabric_fl.reporting.model_quality import outcome
 from fabric_fl.web.charts.analysis_charts import pictures
 from fabric_fl.web.rendering import environment
@@ -58,7 +58,7 @@ def answer(kind, target="relapse", plan=None, curves=None, **options):
 def analysed(kind, target, plan, options):
     people, sites = patients()
     tables = tables_of([people[sites == site] for site in range(3)], schema(SCHEMA % target))
-    terms = replace(told_in_threes(tables), plan=Plan("?", **json.loads(plan)))
+    terms = replace(told_in_threes(tables), plan=AnalysisPlan("?", **json.loads(plan)))
     options = {"organisations": 3, **json.loads(options)}
     if "v" in options:
         study = read_study(kind, json.dumps({name: value for name, value in options.items() if value}), terms)
@@ -110,7 +110,7 @@ def test_a_logistic_regression_uses_a_tenure_and_warns_that_it_may_be_the_follow
     columns = "columns: [{name: relapse, kind: yes-no}, {name: tenure, kind: number, low: 0, high: 5000}]"
     people = people.rename(columns={"days": "tenure"})[["relapse", "tenure"]]
     tables = tables_of([people[sites == site] for site in range(3)], schema(f"{columns}\ntarget: relapse"))
-    terms = replace(told_in_threes(tables), plan=Plan("?"))
+    terms = replace(told_in_threes(tables), plan=AnalysisPlan("?"))
     study = new_study("logistic", {"organisations": 3}, terms)
     report = study.report(settled(study, tables)[0])
 

@@ -8,7 +8,7 @@ import pytest
 from specifications import specification
 
 from fabric_fl.data import read_schema
-from fabric_fl.data.schema import Group
+from fabric_fl.data.schema import GroupColumn
 from fabric_fl.web.views.preview import Preview
 from fl_chaincode import canonical
 from fl_chaincode.training import spec_parser
@@ -87,6 +87,6 @@ def test_preview_names_who_can_read_the_counts(page):
 
 
 def test_preview_says_that_the_patient_id_column_is_not_sent(page):
-    text = text_of(replace(page, schema=replace(page.schema, group=Group("case <no>"))))
+    text = text_of(replace(page, schema=replace(page.schema, group=GroupColumn("case <no>"))))
     assert "Whose record it is: case <no> only keeps each person's records together, and is not sent." in text
     assert "Whose record it is" not in text_of(page)

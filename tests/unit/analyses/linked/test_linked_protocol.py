@@ -9,7 +9,7 @@ from crossed import NAMES, OPENED, Meeting, brought, totals
 
 from fabric_fl.analyses.linked import mpc, regressions
 from fabric_fl.analyses.linked.errors import CrossingError
-from fabric_fl.analyses.linked.party import Plan
+from fabric_fl.analyses.linked.party import LinkedPlan
 
 PEOPLE = 260
 
@@ -31,7 +31,7 @@ def meeting(owners: tuple[str, ...], *, logistic: bool, numbers: tuple[int, ...]
         else:
             columns.append((generator.random(PEOPLE) < 0.5).astype(np.int64))
     bits = tuple((13 if logistic else 16) * (place in numbers) for place in range(len(owners)))
-    plan = Plan(logistic, owners, bits, dict.fromkeys(owners, PEOPLE), rules=2, least=5)
+    plan = LinkedPlan(logistic, owners, bits, dict.fromkeys(owners, PEOPLE), rules=2, least=5)
     tables = {}
     for owner in dict.fromkeys(owners):
         people = generator.permutation(PEOPLE)[: PEOPLE - 20].tolist()
@@ -139,7 +139,7 @@ def refused(columns: list[np.ndarray], *, people: int = 400, least: int = 10) ->
     """What the others say of the columns that one holder brings."""
     generator = np.random.default_rng(1)
     owners = (*["OrgC"] * len(columns), "OrgA")
-    plan = Plan(False, owners, (0,) * len(owners), dict.fromkeys(owners, people), rules=2, least=least)
+    plan = LinkedPlan(False, owners, (0,) * len(owners), dict.fromkeys(owners, people), rules=2, least=least)
     answers = (generator.random(people) < 0.4).astype(np.int64)
     tables = {"OrgA": brought([answers], range(people)), "OrgC": brought(columns, range(people))}
     with pytest.raises(CrossingError) as caught:
@@ -191,7 +191,7 @@ def test_too_many_columns_for_few_people_are_rejected_before_any_column_is_sent(
 
 def test_more_records_than_were_agreed_are_refused_before_anything_is_compared():
     met = meeting(("OrgB", "OrgC", "OrgB"), logistic=False)
-    plan = Plan(False, met.plan.owners, met.plan.bits, {"OrgB": PEOPLE, "OrgC": 100}, rules=2, least=5)
+    plan = LinkedPlan(False, met.plan.owners, met.plan.bits, {"OrgB": PEOPLE, "OrgC": 100}, rules=2, least=5)
     few = Meeting(plan, met.brought)
     with pytest.raises(CrossingError, match="OrgC has 240 records") as caught:
         few.run()

@@ -16,7 +16,7 @@ from soaking import times
 
 from fabric_fl.analyses.linked import mpc, regressions
 from fabric_fl.analyses.linked.mpc import PAIRS, PARTIES, others, stream, writers
-from fabric_fl.analyses.linked.party import Plan
+from fabric_fl.analyses.linked.party import LinkedPlan
 
 TOLD = ("held", "pairs", "reach")
 """Messages without a keystream: hashes of random keys, places in orders that their holders do not know, and how far
@@ -35,7 +35,7 @@ def few(monkeypatch):
 def meeting(run: int, *, logistic: bool) -> Meeting:
     """The same tables in each run, under other keys."""
     owners = ("OrgB", "OrgC", "OrgA")
-    plan = Plan(logistic, owners, (0, 0, 0), dict.fromkeys(owners, PEOPLE), rules=2, least=1)
+    plan = LinkedPlan(logistic, owners, (0, 0, 0), dict.fromkeys(owners, PEOPLE), rules=2, least=1)
     columns = {"OrgB": YES, "OrgC": YES[::-1], "OrgA": ANSWERS}
     return Meeting(plan, {owner: brought([column], range(PEOPLE)) for owner, column in columns.items()}, keys(run))
 

@@ -16,6 +16,7 @@ from studies import lifelines
 
 from fabric_fl import Participant
 from fabric_fl.aggregation import ModelBlob, Tensors, digest, encode
+from fabric_fl.analyses.counts.creation import count_data
 from fabric_fl.analyses.jobs.model_kind import study_of
 from fabric_fl.analyses.jobs.trainer import SumsTrainer
 from fabric_fl.audit import replay_task
@@ -24,7 +25,6 @@ from fabric_fl.learning import NumpyTrainer, TrainingTask, training_seed
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.tasks.taskfile import read_task_file
 from fl_chaincode.records import Task
 

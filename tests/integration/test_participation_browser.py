@@ -15,10 +15,10 @@ import pytest
 from browser import browser, needs_chromium, unnamed_fields
 from waiting import wait_for
 
+from fabric_fl.analyses.counts.creation import count_data
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.jobs.supervisor import DONE, RUNNING, JobStore
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.testing import Network
 from fabric_fl.web.auth.login_client import log_in

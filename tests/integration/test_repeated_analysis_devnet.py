@@ -15,6 +15,7 @@ from click.testing import CliRunner
 from living import HOSPITALS, SCHEMA, fewest
 
 from fabric_fl import Participant
+from fabric_fl.analyses.counts.creation import count_data
 from fabric_fl.cli import main
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.disclosure.records.differencing_guard import DifferencingGuard
@@ -22,7 +23,6 @@ from fabric_fl.learning import NumpyTrainer
 from fabric_fl.network import lifecycle
 from fabric_fl.network.consortium import Consortium
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.tasks.taskfile import read_task_file
 from hlf.profile import ConnectionProfile
 

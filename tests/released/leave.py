@@ -22,11 +22,11 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from fabric_fl import Participant, audit
+from fabric_fl.analyses.counts.creation import count_data
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import NumpyTrainer
 from fabric_fl.ledger import FLLedger
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.testing import Network
 from hlf.gateway import connect
 from hlf.profile import ConnectionProfile

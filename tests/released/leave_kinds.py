@@ -20,13 +20,13 @@ from leave import pack
 
 from fabric_fl import Participant, audit
 from fabric_fl._util.waivers import CHECKS, PLAIN_UPDATES
+from fabric_fl.analyses.counts.creation import count_data
 from fabric_fl.cli.support.session import open_session
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.learning import LogTrainer, NoData, NumpyTrainer, TrainingTask, allowing
 from fabric_fl.learning.registry import kind_of, make_trainer, part_of
 from fabric_fl.ledger.taskgroup import Question
 from fabric_fl.tasks.resolve import resolve
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.testing import Network
 
 NAMES = ("North", "South", "East", "West")

@@ -5,12 +5,12 @@ import pandas as pd
 import pytest
 from separate_jobs import NAMES, separate_jobs, table
 
+from fabric_fl.analyses.counts.creation import count_for_replacement
+from fabric_fl.analyses.counts.task import as_sent, totals_of
 from fabric_fl.data import DataSpec
 from fabric_fl.disclosure.sums.masked_weights import MaskedTasks
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.taskgroup import Question
-from fabric_fl.tasks.replace import count_for_replacement
-from fabric_fl.tasks.tabular.counts_task import as_sent, totals_of
 from fabric_fl.tasks.taskfile import read_task_file
 
 THREE = NAMES[:3]

@@ -8,11 +8,11 @@ from own_rules import damped
 from separate_jobs import NAMES, ZEROS, averaged, fit, separate_jobs, table
 
 import fabric_fl as fl
+from fabric_fl.analyses.counts.creation import count_for_replacement
 from fabric_fl.jobs.preconditions import AGREED_VARIABLE
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.sent_updates import has_update
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.replace import count_for_replacement
 from fabric_fl.tasks.resolve import resolve
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.workspace.actions import continue_task

@@ -8,6 +8,7 @@ from living import SCHEMA
 from organisations import ORGANISATIONS
 from studies import schema
 
+from fabric_fl.analyses.counts.creation import count_for_replacement
 from fabric_fl.blobs import BlobStore
 from fabric_fl.coordinator import create_task, read_task_file
 from fabric_fl.data import DataSpec
@@ -16,7 +17,7 @@ from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.notices import WarningError
 from fabric_fl.tasks.continuation import next_task
 from fabric_fl.tasks.create import checked_draft
-from fabric_fl.tasks.replace import count_for_replacement, replace_task
+from fabric_fl.tasks.replace import replace_task
 
 CREATOR = ORGANISATIONS[0]
 COUNTS = {"days": (0, *[3] * 64), "age": (0, *[3] * 64), "shock": (0, 96, 96)}

@@ -7,15 +7,15 @@ from pathlib import Path
 import pytest
 
 from fabric_fl.aggregation import decode_model, write
+from fabric_fl.analyses.counts.creation import count_data, count_for_replacement
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning import describe_mlp
 from fabric_fl.ledger.memory import MemoryLedger
 from fabric_fl.notices import WarningError
 from fabric_fl.tasks.create import create_task
-from fabric_fl.tasks.replace import count_for_replacement, replace_task
+from fabric_fl.tasks.replace import replace_task
 from fabric_fl.tasks.resolve import resolve
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.tasks.taskfields import FIELDS, TaskField, with_defaults
 from fabric_fl.tasks.taskfile import TaskFileError, read_task_file
 from fl_chaincode.canonical import encode

@@ -17,10 +17,10 @@ from organisations import ORGANISATIONS, TASK, Consortium
 from served_pages import ATTRIBUTES, ServedPages
 from studytask import ARRESTS, Study
 
+from fabric_fl.analyses.counts.creation import count_data
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.cli import main, paper, report, results, scores, task
 from fabric_fl.cli.support.session import Session
-from fabric_fl.tasks.tabular.counts_creation import count_data
 from fabric_fl.tasks.taskfile import read_task_file
 from fabric_fl.workspace import actions
 from fl_chaincode import memory

@@ -16,6 +16,7 @@ from scenes import RUNNING, SCHEMA, consortium
 from served_pages import ATTRIBUTES, ServedPages
 
 from fabric_fl._util.waivers import how_to_waive
+from fabric_fl.analyses.counts.task import counting_spec
 from fabric_fl.cli.support.saved_data_args import reading_in
 from fabric_fl.data import ReadingOptions
 from fabric_fl.errors import FabricFLError
@@ -24,7 +25,6 @@ from fabric_fl.jobs.lock import job_lock
 from fabric_fl.jobs.supervisor import NEEDS_PERSON, WAITING
 from fabric_fl.ledger.mirror import mirrored_ledger
 from fabric_fl.reporting.withdrawal_text import REFUSED, TAKEN_BACK
-from fabric_fl.tasks.tabular.counts_task import counting_spec
 from fabric_fl.workspace.approvals import ON_PAPER, ApprovalMissing
 from fabric_fl.workspace.folder import Workspace
 from fabric_fl.workspace.saved_data_options import SavedDataOptions

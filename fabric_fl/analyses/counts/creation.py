@@ -8,19 +8,20 @@ from __future__ import annotations
 from dataclasses import replace
 
 from fabric_fl.aggregation import encode
+from fabric_fl.analyses.counts.earlier_counts import columns_to_leave_out, subtractable_tasks, with_earlier_counts
+from fabric_fl.analyses.counts.task import counting_spec, describe_counts, totals_of
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.data import DataSpec
 from fabric_fl.data.schema import Number, Schema
 from fabric_fl.errors import FabricFLError
 from fabric_fl.learning.registry import kind_of
 from fabric_fl.ledger import FLLedger
-from fabric_fl.ledger.taskgroup import Question, require_not_ended
+from fabric_fl.ledger.taskgroup import Question, counted_task, require_not_ended
 from fabric_fl.models import CommittedModels
 from fabric_fl.reporting.model_quality import terms_of
+from fabric_fl.reporting.series_names import following_name, newest_of
 from fabric_fl.tasks.create import raise_if_warning_is_error
 from fabric_fl.tasks.resolve import task_of
-from fabric_fl.tasks.tabular.counts_task import counting_spec, describe_counts, totals_of
-from fabric_fl.tasks.tabular.earlier_counts import columns_to_leave_out, subtractable_tasks, with_earlier_counts
 from fabric_fl.tasks.taskfile import TaskDraft
 from fl_chaincode.errors import FLError
 from fl_chaincode.records import Task
@@ -95,3 +96,25 @@ def _scaled_by_schema(draft: TaskDraft, schema: Schema) -> bool:
         return False
     numbers = any(isinstance(column, Number) for column in schema.columns)
     return not schema.unscaled and (numbers or "privacy" in draft.spec)
+
+
+def count_for_replacement(ledger: FLLedger, store: BlobStore, reader: BlobReader, draft: TaskDraft) -> TaskDraft | None:
+    """Add histograms of the organisations' data to the draft of a task that replaces another, and return the draft.
+
+    The old task's histograms are reused if the table schema is the same. Otherwise a preliminary task is started to
+    compute them, and the result is None until it has done so. A draft that needs no histograms is returned as it is.
+
+    Raises:
+        The same errors as `count_data`.
+    """
+    old = newest_of(ledger, draft.spec["id"])
+    if old is None or old.data is None or "data" not in draft.spec:
+        return count_data(ledger, store, reader, draft)
+    before, now = DataSpec.from_text(old.data), DataSpec.from_text(draft.spec["data"])
+    # `count_data` finds a task's histograms by its ID, so the draft borrows the ID under which they were or are made.
+    counting = ledger.find_task(before.counted) if before.counted is not None else None
+    is_for_these_columns = counting is not None and counting.data == before.uncounted.to_text()
+    known = counted_task(before.counted or "") if is_for_these_columns else old.id
+    name = known if before.schema == now.schema else following_name(old.id, draft.spec["id"])
+    ready = count_data(ledger, store, reader, replace(draft, spec=draft.spec | {"id": name}))
+    return None if ready is None else replace(ready, spec=ready.spec | {"id": draft.spec["id"]})

@@ -6,13 +6,13 @@ These histograms are the initial counts, which an earlier task has committed.
 from __future__ import annotations
 
 from fabric_fl.aggregation import digest, encode
+from fabric_fl.analyses.counts.earlier_counts import counts_for
+from fabric_fl.analyses.counts.task import totals_model
 from fabric_fl.data import DataSpec
 from fabric_fl.data.counts import join
 from fabric_fl.learning import DataError
 from fabric_fl.ledger import FLLedger
 from fabric_fl.ledger.taskgroup import name_of
-from fabric_fl.tasks.tabular.counts_task import totals_model
-from fabric_fl.tasks.tabular.earlier_counts import counts_for
 from fl_chaincode.records import Task
 
 

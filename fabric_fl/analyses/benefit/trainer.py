@@ -12,18 +12,18 @@ import numpy as np
 
 from fabric_fl.aggregation import ModelBlob, Tensors
 from fabric_fl.analyses import encoding
+from fabric_fl.analyses.benefit.task import BITS, WIDTH, saved_sums
 from fabric_fl.analyses.jobs.model_kind import committed_numbers
 from fabric_fl.analyses.report import Report
 from fabric_fl.jobs.tabular.comparison.paired_test import Differences
 from fabric_fl.learning.privacy.keys import secret_bytes
 from fabric_fl.learning.trainer import Trainer, TrainingTask, TrainResult
-from fabric_fl.tasks.tabular.benefit.task import BITS, WIDTH, saved_sums
 
 
 class BenefitTrainer:
     """A trainer whose update carries the organisation's sums of held-out prediction errors; it trains nothing.
 
-    `fabric_fl.tasks.tabular.benefit.task.prepare` must have saved the sums.
+    `fabric_fl.analyses.benefit.task.prepare` must have saved the sums.
 
     Args:
         trainer: The organisation's usual trainer, which is ignored.

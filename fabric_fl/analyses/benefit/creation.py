@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from fabric_fl.analyses.benefit.task import allows_benefit, benefit_spec, evaluated_model, initial_model
 from fabric_fl.blobs import BlobStore
 from fabric_fl.disclosure.sums.masked_weights import MaskedTasks
 from fabric_fl.ledger import FLLedger, LedgerFormatError, LedgerRefused
@@ -15,7 +16,6 @@ from fabric_fl.ledger.client import LONGEST_ID, with_newest_versions
 from fabric_fl.ledger.display_names import all_of, listed, named
 from fabric_fl.ledger.taskgroup import Question, benefit_id
 from fabric_fl.reporting.best_model import number_to_use
-from fabric_fl.tasks.tabular.benefit.task import allows_benefit, benefit_spec, evaluated_model, initial_model
 from fl_chaincode import canonical
 from fl_chaincode.records import CANCELLED, RUNNING, WAITING, Task
 from fl_chaincode.training.spec_parser import specification

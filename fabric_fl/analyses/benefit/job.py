@@ -5,6 +5,8 @@ from __future__ import annotations
 import threading
 from functools import partial
 
+from fabric_fl.analyses.benefit.creation import ensure_benefit_task, why_no_benefit
+from fabric_fl.analyses.benefit.task import evaluated_model, prepare
 from fabric_fl.data import DataSpec
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.context import Participation, RunOptions
@@ -15,8 +17,6 @@ from fabric_fl.learning.registry import part_of
 from fabric_fl.learning.tabular.local_table import OwnTable
 from fabric_fl.ledger.taskgroup import BENEFIT
 from fabric_fl.notices import Notice, WarningError
-from fabric_fl.tasks.tabular.benefit.creation import ensure_benefit_task, why_no_benefit
-from fabric_fl.tasks.tabular.benefit.task import evaluated_model, prepare
 
 
 def benefit(part: Participation, task: str, stop: threading.Event | None = None) -> str:

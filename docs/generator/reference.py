@@ -22,8 +22,6 @@ from .text import block, escaped, page, table
 Pages = Iterator[tuple[str, str]]
 """The text of each page, after its path below reference/."""
 
-_UNLISTED = ("keep_pace_with", "await_task")
-"""Members of `Participant` that only our own commands and simulations call."""
 _FURTHER_NAMES = {
     "results": (
         "Scores and history",
@@ -65,7 +63,7 @@ def _python(guide: str) -> Pages:
 def _participant_options(guide: str) -> str:
     """Return the options of mkdocstrings that list the guide's main calls before the other members."""
     main_calls = re.findall(r"^\| \[?`me\.(\w+)\(", guide, re.MULTILINE)
-    others = [name for name in vars(Participant) if not name.startswith("_") and name not in _UNLISTED]
+    others = [name for name in vars(Participant) if not name.startswith("_")]
     return f"\n    options:\n      members: [{', '.join(dict.fromkeys((*main_calls, *others)))}]"
 
 

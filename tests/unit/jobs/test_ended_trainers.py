@@ -23,7 +23,7 @@ class EndedProgram:
 def test_jobs_without_the_app_do_not_wait_for_a_trainer_that_has_ended(consortium):
     consortium.create_task(k=3, min_updates=2, rounds=2, patience_s=3600, config=config_text({APP_DIGEST: "0"}))
     notices, ended = [], consortium.participant(ENDED)
-    ended.keep_pace_with(EndedProgram())
+    ended._keep_pace_with(EndedProgram())
 
     consortium.run([*(consortium.participant(each, on_wait=notices.append) for each in OTHERS), ended])
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Iterable
+from contextlib import AbstractContextManager
 from pathlib import Path
 
 from fabric_fl.aggregation.files import file_digest, open_blob
@@ -11,7 +12,12 @@ from fabric_fl.aggregation.masking.narrow import needs_state
 from fabric_fl.blobs import Priority
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.journal import MODEL, STATE
+from fabric_fl.ledger.taskgroup import name_of
+from fabric_fl.notices import Notice
+from fabric_fl.notices.codes import WAITING
 from fl_chaincode.records import COMMITTED, Model
+
+_MODEL_FILES = 4  # beside its updates, a round uses the model and the state before and after it
 
 
 class ModelPublisher:
@@ -28,6 +34,13 @@ class ModelPublisher:
         self._rounds = 0  # the round of the last of them
         self._unsynced: list[str] = []
         self._newest: Model | None = None  # of the published models
+
+    def background_uploads(self) -> AbstractContextManager[object]:
+        """Return the context in which the store uploads in the background, and reports how slow uploads get on."""
+        member, task = self._context.organisation, self._context.task
+        return member.store.background_uploads(
+            lambda progress: member.notify(Notice(WAITING, f"{name_of(task)} {progress}")), task.k + _MODEL_FILES
+        )
 
     def note_written(self, number: int, *digests: str) -> None:
         """Record the digests of files that this process wrote to a round's folder, so they are not hashed again."""

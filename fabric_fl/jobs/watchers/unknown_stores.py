@@ -5,13 +5,21 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from fabric_fl.blobs import StoreUnknownError
+from fabric_fl.jobs.context import OrganisationContext
+from fabric_fl.jobs.watchers.wait_notices import with_names
 from fabric_fl.ledger.display_names import all_of
+from fabric_fl.notices import Notice
 from hlf.osutil import scheduler
 
 _PATIENCE_S = 60.0
 """Seconds after which a validator that knows the store would have copied the update to its own store."""
 _MAX_POLL_GAP_S = 3.0
 """A longer gap between two polls means that the job was busy, and does not count as waiting."""
+
+
+def unknown_stores(member: OrganisationContext) -> UnknownStores:
+    """Return the check for one organisation's job, which warns with the members' names."""
+    return UnknownStores(lambda text: member.notify(Notice("FL-WARN-STORE", with_names(text, member.ledger))))
 
 
 class UnknownStores:

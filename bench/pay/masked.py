@@ -53,7 +53,7 @@ def _rounds_of_run(trained: Trained, run: int, *, has_gradient: bool) -> Iterato
                 gradient = sketcher.of_floats([slope])
             else:
                 fall = float(network.loss(model, x, y) - network.loss(model + change, x, y))
-                gradient = gradient_from_update(own, float(np.linalg.norm(total)) * 2.0**-F, fall)
+                gradient = gradient_from_update(own, total * 2.0**-F, fall)
             probes = Probes.of(gradient, known, [own, total])
             products = np.array(probes.scales)[:, None] * (probes.integers @ sketches.T)
             scores.append(scale * limited_scores(products * 2.0**-F / shares))

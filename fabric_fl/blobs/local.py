@@ -123,10 +123,6 @@ class Directory:
         with self.translate_write_errors():
             write_all(file, memoryview(chunk))
 
-    def write(self, digest: str, data: bytes) -> int:
-        """Write a blob from memory and return its size."""
-        return self.receive(digest, [data])
-
     def put_file(self, digest: str, path: Path) -> int | None:
         """Add a local file to the store as a hard link. Return its size, or None if it cannot be linked.
 

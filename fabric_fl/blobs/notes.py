@@ -43,10 +43,12 @@ class Note:
     Args:
         place: The store's directory or remote folder.
         name: The file's name.
+        may_block: Whether the caller can wait for a directory that hangs. That saves a thread for each call.
     """
 
-    def __init__(self, place: Directory | Remote, name: str) -> None:
+    def __init__(self, place: Directory | Remote, name: str, *, may_block: bool = False) -> None:
         self._place, self._name = place, name
+        self._has_timeout = not (may_block and isinstance(place, Directory))
 
     def read(self) -> bytes | None:
         """Return the note's content; None if the store has no such note, or cannot be read."""
@@ -101,7 +103,7 @@ class Note:
     def _try(self, call: Callable[[], _Result]) -> _Result | None:
         """Return the result of a call; None if it fails or takes too long."""
         try:
-            return http_client.call_with_timeout(_TIMEOUT_S, call)
+            return http_client.call_with_timeout(_TIMEOUT_S, call) if self._has_timeout else call()
         except Exception as error:  # noqa: BLE001 -- drivers raise whatever their libraries do
             _log.debug("the note %s in %s is unavailable: %s", self._name, self._place, type(error).__name__)
             return None

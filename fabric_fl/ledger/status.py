@@ -5,7 +5,7 @@ The types of the other responses are in `fl_chaincode.responses`.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Self
 
@@ -20,8 +20,10 @@ from fl_chaincode.records import (
     Attestation,
     Head,
     Model,
+    Reveal,
     Round,
     Task,
+    Update,
 )
 from fl_chaincode.responses import (
     Answer,
@@ -206,3 +208,8 @@ def agreeing(round_: Round, attestations: Mapping[str, Attestation]) -> list[Att
 
 def _with_cancellation(answer: Mapping[str, Any]) -> dict[str, Any]:
     return {**answer, "cancel_wanted_by": answer["cancel"]["wanted_by"], "cancelled": answer["cancel"]["decided"]}
+
+
+def reveals_of(updates: Iterable[tuple[Update, Reveal | None]]) -> dict[str, Revealed]:
+    """Return the files of a round's revealed updates by trainer, as a status has them for its own round."""
+    return {each.participant: Revealed(each.digest, each.size, each.num_examples) for _, each in updates if each}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections import Counter
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -33,6 +34,8 @@ class ChannelRoots:
         self._voters = _voters(profile.organisations)
         self._configs: dict[str, ChannelConfig] = {}  # by organisation: the configuration that its peer reported
         self._silent: GatewayError | None = None  # the last error from asking a peer; raised if too few answer
+        self._last: tuple[configtx_pb2.Config, ChannelConfig] | None = None
+        self._parsing = threading.Lock()
 
     def require(self, identity: Identity) -> None:
         """Check that an identity's certificate chains to a root CA of its organisation.
@@ -64,12 +67,20 @@ class ChannelRoots:
                 answer = query_peer(
                     peer, self._profile.identity, self._channel, "cscc", "GetChannelConfig", self._channel
                 )
-                return ChannelConfig.from_config(self._channel, protoutil.unmarshal(configtx_pb2.Config, answer))
+                return self._parsed(answer)
             except GatewayError as error:
                 self._silent = error
             except (protoutil.MalformedMessage, InvalidChannelConfig, ValueError):  # that is not a configuration
                 continue
         return None
+
+    def _parsed(self, answer: bytes) -> ChannelConfig:
+        """Return the configuration in a peer's answer. Most peers give the same one, which is parsed only once."""
+        config = protoutil.unmarshal(configtx_pb2.Config, answer)
+        with self._parsing:
+            if self._last is None or self._last[0] != config:
+                self._last = config, ChannelConfig.from_config(self._channel, config)
+            return self._last[1]
 
     def _majority_msp(self, msp_id: str) -> MSP:
         """Return an organisation's MSP with the CA certificates that the peers of most organisations report for it.

@@ -39,10 +39,10 @@ class Parts(NamedTuple):
 
 
 class Answering:
-    """The thread that does this work from its creation until `end`.
+    """A thread that shares a holder's sketch and answers probes, from its creation until `end`.
 
     Args:
-        parts: What it works with.
+        parts: The round's holder, stores and sketcher.
         probers: The validators whose probes it looks for.
 
     Attributes:

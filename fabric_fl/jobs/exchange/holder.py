@@ -20,7 +20,7 @@ from fabric_fl.jobs.exchange.answering import Answering, Parts
 from fabric_fl.jobs.exchange.journal import ExchangeJournal
 from fabric_fl.jobs.exchange.stores import RoundStores, delete_messages
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
-from fabric_fl.ledger.status import Revealed, TaskStatus
+from fabric_fl.ledger.status import Revealed, TaskStatus, reveals_of
 from fabric_fl.notices import WarningError
 from fabric_fl.scoring.exchange.integers import GroupIntegers
 from fabric_fl.scoring.exchange.protocol import Holder, SealedRound
@@ -40,7 +40,7 @@ class HolderRole:
 
     Args:
         context: The job's context.
-        masked: The role that has the organisation's masking key; None if the task makes no exchange.
+        masked: The role that has the organisation's masking key; None if the task is not masked.
 
     Attributes:
         is_needed: Whether a validator may still need this organisation's messages, as of the last status.
@@ -113,7 +113,9 @@ class HolderRole:
         if self._context.journal.update_path(round_.number).exists():
             return
         try:
-            parts = self._parts(masked, round_, reveals or self._reveals(round_))
+            parts = self._parts(
+                masked, round_, reveals or reveals_of(self._context.ledger.updates(round_.task, round_.number))
+            )
         except WarningError:
             raise
         except Exception as error:  # noqa: BLE001 -- No error of the exchange may end a job. The next status tries again.
@@ -122,10 +124,6 @@ class HolderRole:
         if parts is not None:
             self._stored.add(round_.number)
             self._rounds[round_.number] = Answering(parts, probers)
-
-    def _reveals(self, round_: Round) -> dict[str, Revealed]:
-        published = (reveal for _, reveal in self._context.ledger.updates(round_.task, round_.number) if reveal)
-        return {each.participant: Revealed(each.digest, each.size, each.num_examples) for each in published}
 
     def _parts(self, masked: MaskedRole, round_: Round, reveals: Mapping[str, Revealed]) -> Parts | None:
         """Read all that the round's thread needs from the ledger; None if the masking key is not here."""

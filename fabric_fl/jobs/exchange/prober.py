@@ -12,6 +12,7 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation import ModelBlob, RoundInputs, Tensors
 from fabric_fl.aggregation.unscored import MISSING, NO_PROBE, UnscoredError
+from fabric_fl.blobs.progress import SLOWEST_BYTES_PER_S
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.exchange.answering import Answering, pause_s
 from fabric_fl.jobs.exchange.holder import HolderRole
@@ -28,8 +29,7 @@ from fl_chaincode.records import Round
 from hlf.osutil import scheduler
 
 _WAIT_S = 20.0
-_BYTES_PER_S = 100_000
-"""The wait for the answers grows by a second for each so many bytes that the prober has written."""
+"""Seconds to wait for the answers, besides the time that the prober's messages need on the slowest line."""
 _STOP_CHECK_S = 0.2
 
 
@@ -135,8 +135,8 @@ class Prober:
             else:
                 mean = np.mean([self._step(round_, row) / _weight(row) * sums[_members(row)] for row in rows], axis=0)
                 fall = self._loss(moved(0)) - self._loss(moved(1))
-                gradient = gradient_from_update(own.astype(np.float64), float(np.linalg.norm(mean)), fall)
-            if not math.isfinite(np.linalg.norm(gradient) + np.linalg.norm(known[0])):
+                gradient = gradient_from_update(own.astype(np.float64), mean, fall)
+            if not math.isfinite(np.square([gradient, known[0]]).sum()):
                 raise UnscoredError(NO_PROBE, context.msp_id)
         return Probes.of(gradient, known, [own, *sums.values()])
 
@@ -157,7 +157,7 @@ class Prober:
     def _await_answers(self, answering: Answering) -> Elements:
         """Return the sum of all answers. They are read in a thread, so that a store that hangs prolongs no wait."""
         context, began = self._context, scheduler.monotonic()
-        seconds = min(_WAIT_S + answering.parts.stores.written / _BYTES_PER_S, context.task.patience_s / 2)
+        seconds = min(_WAIT_S + answering.parts.stores.written / SLOWEST_BYTES_PER_S, context.task.patience_s / 2)
         reading = _Answers(answering.parts.holder)
         try:
             while not reading.ended.wait(min(_STOP_CHECK_S, seconds)):

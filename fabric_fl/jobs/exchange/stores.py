@@ -40,13 +40,13 @@ class RoundStores:
         """Write a digest into the own note on a subject."""
         name = self._note_name(self._reader.msp_id, subject)
         self._journal.note_sent(self._round.number, name)
-        if not self._own.note(name).write(digest):
+        if not self._own.note(name, may_block=True).write(digest):
             raise StoreWaitError(f"{self._own} has not accepted a note")
 
     def find(self, owner: str, subject: str) -> bytes | None:
         """Return the digest in a holder's note; None if there is none, or its store cannot be read."""
         name = self._note_name(owner, subject)
-        return self._read(owner, lambda store: store.note(name).read())
+        return self._read(owner, lambda store: store.note(name, may_block=True).read())
 
     def get(self, owner: str, digest: bytes, size: int) -> bytes | None:
         """Return a holder's blob; None if its store gives none with this digest and size."""
@@ -78,7 +78,7 @@ def delete_messages(number: int, own: BlobStore, journal: ExchangeJournal) -> No
                 if re.fullmatch("[0-9a-f]{64}", name):
                     own.delete(name)
                 elif re.fullmatch("alive-[0-9a-f]{32}", name):
-                    own.note(name).delete()
+                    own.note(name, may_block=True).delete()
         journal.forget(number)
     except (FabricFLError, OSError) as error:
         _log.info("the messages of round %d stay for now: %s", number, error)

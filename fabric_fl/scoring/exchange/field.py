@@ -17,6 +17,8 @@ from cryptography.hazmat.primitives.ciphers import Cipher
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.ciphers.modes import CTR
 
+from fabric_fl.scoring.blas import single_threaded_blas
+
 Elements = npt.NDArray[np.uint64]
 """Numbers from 0 to `PRIME` - 1."""
 Limbs = npt.NDArray[np.float64]
@@ -52,7 +54,8 @@ def limbs(rows: Elements) -> Limbs:
 
 def inner_products(left: Limbs, right: Limbs) -> Elements:
     """Return the inner product of each left row with each right row. It is exact for up to 2^19 columns."""
-    flat = left.reshape(-1, left.shape[2]) @ right.reshape(-1, right.shape[2]).T
+    with single_threaded_blas():
+        flat = left.reshape(-1, left.shape[2]) @ right.reshape(-1, right.shape[2]).T
     parts = flat.reshape(4, left.shape[1], 4, right.shape[1])
     total = np.zeros((left.shape[1], right.shape[1]), np.uint64)
     for place in range(7):

@@ -17,6 +17,7 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation.unscored import FALSE, UnscoredError
+from fabric_fl.scoring.blas import single_threaded_blas
 from fabric_fl.scoring.exchange.field import PRIME, Elements, matmul, signed, times, to_field
 from fabric_fl.scoring.gains import CLIP_MULTIPLE, without_known
 from fabric_fl.scoring.updates import Float64
@@ -32,9 +33,10 @@ _HEADROOM = 16
 """How many times as long as the prober's own integers, and as each group's sum, a member's may at least be."""
 
 
-def gradient_from_update(own: Float64, mean_length: float, loss_fall: float) -> Float64:
+@single_threaded_blas()
+def gradient_from_update(own: Float64, mean: Float64, loss_fall: float) -> Float64:
     """Return a stand-in for the gradient: the own update's direction, as steep as the mean update lowered the loss."""
-    lengths = float(np.linalg.norm(own)) * mean_length
+    lengths = float(np.linalg.norm(own) * np.linalg.norm(mean))
     return own * (max(loss_fall, 0.0) / lengths if lengths else 0.0)
 
 
@@ -55,6 +57,7 @@ class Probes:
     limit: int
 
     @classmethod
+    @single_threaded_blas()
     def of(cls, gradient: Float64, known: Sequence[npt.NDArray[Any]], updates: Sequence[npt.NDArray[Any]]) -> Self:
         """Return the probes: the gradient, and what remains of it without the `known` directions.
 

@@ -33,7 +33,7 @@ from fabric_fl.scoring.exchange.field import (
     pseudorandom,
     reduced,
     share,
-    times,
+    to_field,
 )
 from fl_chaincode import canonical
 
@@ -176,7 +176,8 @@ class Holder:
         if not self._may_answer(self.round.j, prober, transcript):
             raise UnscoredError(REPEATED)
         factor = lagrange(self._place + 1, len(self.round.holders))
-        terms = times([factor] * PROBES, inner_products(limbs(probes), self._sketches))
+        products = inner_products(limbs(probes), self._sketches).astype(object)  # Python's integers do not overflow.
+        terms = to_field(factor * products % PRIME)
         self.send_answer(prober, reduced(terms + self._mask(transcript)))
 
     def send_answer(self, prober: str, values: Elements) -> None:

@@ -4,7 +4,7 @@ Three organisations on devnet teach all-MiniLM-L6-v2 which package of Python's s
 Half of each one's examples are from one package. They train the upper three of the six layers, and a new head. All
 runs have the same initial weights and the same order of examples.
 
-It needs PyTorch and transformers, and downloads the model. The table is in large-models-measured.md.
+It needs PyTorch and transformers, and downloads the model. The table is in measured.md.
 """
 
 from __future__ import annotations
@@ -27,8 +27,9 @@ MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 PACKAGES = ("asyncio", "email", "logging")
 NAMES = ("North", "South", "East")
 ROUNDS, BATCH, EXAMPLES, HELD_OUT, TOKENS, RATE = 5, 8, 48, 80, 20, 2e-4
-RUNS: dict[int, dict[str, Any]] = {32: {"masking": False}, 16: {"masking": {"groups": 1}}, 8: {"masking": False}}
-ALLOWED = 0.01
+RUNS: dict[int, dict[str, Any]] = {32: {"bits": 32}, 16: {}, 8: {"bits": 8, "masking": False}}
+"""A masked model of this size has 16 bits by default."""
+ALLOWED = 0.005
 """By how much of the loss with 32 bits the others may differ."""
 
 Examples = list[tuple[str, int]]
@@ -85,7 +86,7 @@ def run(network: LocalNetwork, bits: int) -> tuple[float, float, float, int, int
         return float(output.loss), float(np.mean(output.logits.argmax(1).numpy() == [label for _, label in held_out]))
 
     task, creator, initial = f"bits-{bits}", network[NAMES[0]], build()
-    creator.create_task(task, fl.weights_of(initial), rounds=ROUNDS, scoring={"rule": "none"}, bits=bits, **RUNS[bits])
+    creator.create_task(task, fl.weights_of(initial), rounds=ROUNDS, scoring={"rule": "none"}, **RUNS[bits])
     result = network.train(task, data, model=build, fit=fit)
     updates = creator.ledger.updates(task, creator.ledger.model(task, ROUNDS).round)
     reveal = next(reveal for _, reveal in updates if reveal)
@@ -98,7 +99,7 @@ def run(network: LocalNetwork, bits: int) -> tuple[float, float, float, int, int
 
 
 def main() -> int:
-    """Print the table, and return 1 if a loss differs by more than 1% from that with 32 bits."""
+    """Print the table, and return 1 if a loss differs by more than 0.5% from that with 32 bits."""
     print("| bits | an update | on the line | held-out loss before | after | against 32 bits | accuracy |")
     print("|--:" * 7 + "|")
     losses = {}

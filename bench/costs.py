@@ -1,4 +1,4 @@
-"""Format the saved benchmark results as the tables in measured.md that show what a training round costs."""
+"""Format the saved benchmark results as the tables in bench/results.md that show what a training round costs."""
 
 from __future__ import annotations
 
@@ -16,9 +16,9 @@ _PART = re.compile(r"scored round of (\d+) on (\w+), batch timeout (\d+) ms")
 _BY_ORGANISATIONS = """\
 ## Cost of a round, by number of organisations
 
-All organisations train a tiny model with numpy, and at most seven validate and score, so nearly all of this cost is the
-protocol's. Processor time is that of all jobs and of the whole network. In production, each organisation bears its
-share on its own machine. A figure is the median of {times} runs, each of which gives the mean of {rounds} rounds.
+All organisations train a tiny model in a plain task, and at most seven validate and score, so nearly all of this cost
+is the protocol's. Processor time is that of all jobs and of the whole network. In production, each organisation bears
+its share on its own machine. A figure is the median of {times} runs, each of which gives the mean of {rounds} rounds.
 Every peer keeps the round's blocks, and needs further space for its state and indexes.
 
 | ledger | organisations | time | processor time | for each organisation | transactions | commit transactions | blocks |

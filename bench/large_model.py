@@ -93,7 +93,7 @@ def consortia(weights: int = SMALL_WEIGHTS, mbit: float = MBIT, times: int = TIM
             print(f"{count}, {row}, {turn + 1} of {times}: {figures}, load {load:.1f}", file=sys.stderr, flush=True)
     note = (
         f"The model's size is {4 * weights / 1e6:g} MB, and each line carries {mbit:g} Mbit/s in each direction. "
-        f"The times are medians of {times} runs, and Flower is flwr {version}."
+        f"The times are {f'medians of {times} runs' if times > 1 else 'of one run'}, and Flower is flwr {version}."
     )
     measured = []
     for (count, row), timed in runs.items():

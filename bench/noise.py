@@ -1,4 +1,4 @@
-"""`python -m bench.noise`: what DP-SGD costs in accuracy and processor time; see docs/measurements/privacy-measured.md.
+"""`python -m bench.noise`: what DP-SGD costs in accuracy and processor time; see bench/results.md.
 
 Four organisations train a logistic regression together, on loans drawn at random from modeldata::credit_data, for six
 rounds of five steps over all their records. The AUC is measured on 1,500 other loans; each number is the median of 30

@@ -2,7 +2,7 @@
 
 The first layer of a dense network reveals its input: after one step on one patient, each of a neuron's weights has
 changed by the patient's measurement times the change of its bias (Phong et al. 2018). The recovered input is compared
-with every patient, and identifies one if the 30 measurements correlate by more than 0.99. See privacy-measured.md.
+with every patient, and identifies one if the 30 measurements correlate by more than 0.99. See the manual.
 
 References:
     Phong et al. 2018, Privacy-Preserving Deep Learning via Additively Homomorphic Encryption, section 3.

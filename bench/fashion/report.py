@@ -16,15 +16,15 @@ FILE = WHOLE_JOBS
 _CONVERGENCE = "convergence.png"
 
 _HEADLINE = """\
-Only fabric-fl verifies and scores each round, and we tuned it on these benchmarks. On slow lines, the times leave out
-training; the first figure is for updates from SGD, and the second for Adam. The methods are in
-[Measured](docs/measurements/measured.md) and
-[Large models](docs/measurements/large-models-measured.md#three-to-ten-organisations)."""
+Only fabric-fl verifies each round and scores its members, and we tuned it on these benchmarks. The jobs have ten
+organisations, or five if deployed. On slow lines, the model has 10 MB, and the times leave out training.
+[Measured](docs/measurements/measured.md) has the methods."""
 _DEPLOYMENTS = """\
 ## Deployments
 
 Five organisations train a small convolutional network on Fashion-MNIST with Keras, for ten rounds. Each has its own
-process, and all connections use TLS. fabric-fl has five peers, five served stores and three orderers."""
+process, and all connections use TLS. fabric-fl has five peers, five served stores and three orderers, and its tasks
+are plain."""
 _DEPLOYMENT_METHOD = """\
 The clock starts when the job is submitted, with the servers running, so each framework pays for importing TensorFlow.
 "Idle" is what those servers take between jobs. Rows with a range ran three times, in turns, and show medians.
@@ -38,9 +38,9 @@ Measured with version {version}, by `python -m bench.fashion deployed`."""
 _JOB = """\
 ## Simulations
 
-Ten organisations have uneven shares of Fashion-MNIST's 60,000 images. Only fabric-fl verifies the rounds, and it scores
-them unless they are masked. It runs on devnet, unless a row says otherwise. The row for Hyperledger Fabric has ten
-peers, but only one orderer, and no served stores."""
+Ten organisations have uneven shares of Fashion-MNIST's 60,000 images. Only fabric-fl verifies and scores the rounds.
+Its tasks have the default masks and run on devnet, unless a row says otherwise. The row for Hyperledger Fabric
+has ten peers, but only one orderer, and no served stores."""
 _JOBS = {
     "Keras": """\
 - **With Keras,** they train a small convolutional network for 20 rounds, as in
@@ -56,13 +56,14 @@ We tuned fabric-fl on these jobs: its worker processes have
 All runs of a job get the same cores, split, first weights and settings. Each organisation holds out 5% of its images.
 The simulations measure each model on those of all ten; in fabric-fl, the seven validators measure it on theirs.
 Accuracy is that on the 10,000 test images. A run is timed from the start of its program to its last model, with the
-peak memory of all its processes. Rows with a range ran three times, in turns, and show medians."""
+peak memory of all its processes. A row with a range shows the median of several runs, and any other row one run."""
 _SOURCE = "Measured with version {version}, by `python -m bench.fashion targets`."
 _ALGORITHMS = """\
 With version {}, ten organisations trained a small convolutional network on Fashion-MNIST with plain SGD, for one epoch
 in each round, in [one run for each algorithm](../../bench/README.md#algorithms-for-uneven-organisations). The figures
 are the mean accuracy on the test images in the last five rounds. With all images in one place, the best five epochs in
-a row reach {:.1%}."""
+a row reach {:.1%}. Small differences may be chance; [Results](../../bench/results.md#algorithms-on-non-iid-data) says
+more, and has comparisons with Flower and FLamby."""
 
 
 def read(file: Path) -> Saved:
@@ -86,12 +87,12 @@ def _speed_table(saved: Saved) -> str:
 
 
 def blocks(saved: Saved) -> dict[str, str]:
-    """Return the Markdown about the saved benchmark results for each page of the manual, by the page's path."""
-    readme, measured, models = [], [], []
+    """Return the Markdown about the saved benchmark results for each page, by the page's path."""
+    readme, measured, deployed = [], [], []
     if speed := _speed_table(saved):
         readme = [speed, _HEADLINE]
     if deployments := summary.deployments(saved):
-        measured = [_DEPLOYMENTS, deployments, _DEPLOYMENT_METHOD.format(**saved[DEPLOYED[0].key])]
+        deployed = [_DEPLOYMENTS, deployments, _DEPLOYMENT_METHOD.format(**saved[DEPLOYED[0].key])]
     if runs := summary.compared(saved):
         _, conditions = next(iter(runs.values()))
         jobs = "\n".join(dict.fromkeys(_JOBS[run.library] for run, _ in runs.values()))
@@ -101,8 +102,14 @@ def blocks(saved: Saved) -> dict[str, str]:
         picture = f"![Accuracy by round of each algorithm](../pictures/{_CONVERGENCE})"
         versions = sorted({saved[run.key]["version"] for run in CONVERGENCE if run.key in saved})
         method = _ALGORITHMS.format(" or ".join(versions), summary.pooled_accuracy(saved))
-        models = [summary.best_settings(saved), method, picture, summary.convergence(saved)]
-    pages = {"README.md": readme, "docs/measurements/measured.md": measured, "docs/measurements/algorithms.md": models}
+        measured += [
+            "## Algorithms on non-IID data",
+            summary.best_settings(saved),
+            method,
+            picture,
+            summary.convergence(saved),
+        ]
+    pages = {"README.md": readme, "docs/measurements/measured.md": measured, "bench/results.md": deployed}
     return {path: "\n\n".join(filter(None, parts)) for path, parts in pages.items()}
 
 

@@ -110,7 +110,7 @@ def headline(saved: Saved) -> list[tuple[str, str, str, str]]:
     if seconds := {name: median(run["seconds"]) for name, run in _deployed(saved).items()}:
         quickest = min(_DEPLOYED_PEERS, key=seconds.__getitem__)
         deployed = seconds[DEPLOYED_OWN_CODE] / seconds[quickest]
-        rows.append(("a job, deployed on Fabric", _DEPLOYED_PEERS[quickest], f"{deployed:.2f}", ""))
+        rows.append(("a job, deployed on Fabric", _DEPLOYED_PEERS[quickest], "", f"{deployed:.2f}"))
     return rows
 
 

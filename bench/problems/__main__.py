@@ -1,4 +1,4 @@
-"""`python -m bench.problems`: count missed mistakes and false alarms, and write the manual's tables."""
+"""`python -m bench.problems`: count missed mistakes and false alarms, and write their tables."""
 
 from __future__ import annotations
 
@@ -14,4 +14,4 @@ if __name__ == "__main__":
         "hospitals": tables.hospitals,
         "last": tables.last_models,
     }
-    run_parts(__doc__, Path(__file__).parents[2] / "docs/measurements/problems-measured.md", parts)
+    run_parts(__doc__, Path(__file__).parents[1] / "results.md", parts)

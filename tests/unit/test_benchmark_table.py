@@ -10,11 +10,11 @@ from bench import costs, large_model, lines, many, results
 
 
 def test_the_page_shows_the_results_that_are_committed():
-    assert results.block("costs", results.cost_tables()) in results.MANUAL.read_text()
-    for name, text in results.large_model_tables().items():
-        assert results.block(name, text) in results.LARGE_MODELS.read_text()
-    assert results.block("old export", results.old_export_table()) in results.VERIFICATION.read_text()
-    assert results.block("growth", results.growth_table()) in results.VERIFICATION.read_text()
+    tables = results.generated_tables()
+
+    assert len(tables) == 7
+    for page, name, text in tables:
+        assert results.block(name, text) in page.read_text()
 
 
 def test_saved_results_are_listed_by_their_commit(tmp_path, monkeypatch):
@@ -107,16 +107,17 @@ def test_the_table_of_consortia_divides_their_medians_by_flowers(tmp_path, monke
     part = {"version": "1.0.0", "cores": 2, "load": 1, "results": [result.to_json() for result in measured]}
     results.FILE.write_text(json.dumps({"slow lines": part}))
 
-    rows = results.large_model_tables()["consortia"].splitlines()
+    ((_, _, text),) = results.generated_tables()
+    rows = text.splitlines()
     assert rows[3] == "| fabric-fl | 3 | 64.0 s | 16.00 | 65.0 s | 13.00 |"
     assert rows[8:13] == [
         "| Flower | 10 | 8.0 s |  | 10.0 s |  |",
         "| fabric-fl | 10 | 64.0 s | 8.00 | 65.0 s | 6.50 |",
-        "| fabric-fl, trained with Adam | 10 | 64.0 s | 8.00 | 65.0 s | 6.50 |",
-        "| fabric-fl with `bits=8`, and all ten validate | 10 | 16.0 s | 2.00 | 17.0 s | 1.70 |",
+        "| fabric-fl, plain updates | 10 | 64.0 s | 8.00 | 65.0 s | 6.50 |",
+        "| fabric-fl, plain, with `bits=8`, and all ten validate | 10 | 16.0 s | 2.00 | 17.0 s | 1.70 |",
         "| Flower, whose server has a member's line | 10 | 80.0 s | 10.00 | 90.0 s | 9.00 |",
     ]
-    assert results.slow_lines_rows()[2] == ("a round at 20 Mbit/s, 10 organisations", "Flower", "6.50 or 6.50")
+    assert results.slow_lines_rows()[2] == ("a round at 20 Mbit/s, 10 organisations", "Flower", "6.50", "6.50")
     targets = [(result.value, result.holds) for result in measured if result.target]
     assert targets == [(13, False), (1, True), (6.5, False), (2, False)]
 

@@ -37,38 +37,40 @@ def test_the_pages_show_the_saved_runs_and_these_have_the_current_settings():
 def test_tables_sentences_and_the_picture_follow_from_the_runs(tmp_path):
     file = tmp_path / "runs.json"
     seconds = {"fabric-fl": [90, 55, 60], "steps": [40], "tff": [200], "flower": [80], "fabric": [150, 130, 170]}
-    seconds |= {"own-pytorch": [110], "flower-pytorch": [100], "masked-scored": [64], "flower-secagg": [128]}
+    seconds |= {"own-pytorch": [110], "flower-pytorch": [100], "plain": [56], "flower-secagg": [128]}
     starts = {"fabric-fl": [10, 5, 10], "fabric": [50, 40, 40]}
     last = {"fedadam": 0.88, "pooled": 0.7, "tff": 0.83, "flower-pytorch": 0.812}
     for run in (*COMPARISON, *CONVERGENCE):
         best = 0.9 if run.name == "pooled" else 0.5
         accuracy = [] if run.name == "steps" else [best] * 5 + [last.get(run.name, 0.8 + run.seed / 100)] * 5
         measured = {"seconds": seconds.get(run.name, [70]), "processor_seconds": [99], "megabytes": [1200]}
-        measured |= {"start_seconds": starts.get(run.name, [1]), "processes": [2], "commit": run.name == "masked"}
+        measured |= {"start_seconds": starts.get(run.name, [1]), "processes": [2], "commit": run.name == "one-process"}
         rounds = 11 if run.key == "scaffold/two-classes/0" else 10
         report.save(file, run.key, measured | {"accuracy": accuracy, "settings": {"rounds": rounds}, "version": "1.2"})
 
     printed, pages = report.write(file), report.blocks(report.read(file))
 
-    assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.6, **missed**) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
+    assert "| Keras: fabric-fl, built-in training | 0.75 (≤ 0.75) | 1.00 (≤ 1) | +0.00 (± 0.5) |" in printed
     assert "| Keras: fabric-fl, your own `fit` | 0.88 (≤ 0.9) |" in printed
     assert "| PyTorch: fabric-fl, your own `fit` | 1.10 (≤ 1.05, **missed**) | 1.00 (≤ 1) | -1.20 (" in printed
-    assert re.findall(r"\d\.\d\d", pages["README.md"])[:5] == ["0.50", "0.80", "0.75", "1.10", "1.88"]
-    assert "with SecAgg+ | 0.50 (≤ 0.6) |\n| Flower's simulation | 0.80 (≤ 0.75, **missed**) |" in printed
+    assert "plain updates | 0.70 (≤ 0.6, **missed**) |" in printed
+    ratios = re.findall(r"\d\.\d\d", pages["README.md"])[:8]
+    assert ratios == ["0.47", "0.44", "0.75", "0.70", "0.88", "0.88", "1.88", "1.10"]
+    assert "SecAgg+: 0.47 (≤ 0.6)." in printed
     assert (
         "40 s with Hyperledger Fabric and 10 s with devnet, the job takes 2.00 times"
         in pages["docs/measurements/measured.md"]
     )
     assert "`processes=2`, and Flower with 2 actors" in pages["docs/measurements/measured.md"]
-    assert "training, masked |" not in pages["docs/measurements/measured.md"], "it was measured at another commit"
+    assert "without `processes` |" not in pages["docs/measurements/measured.md"], "it was measured at another commit"
     assert "| Keras: Flower's simulation | 80.0% | 80 s | 99 s | 1.2 GB |" in pages["docs/measurements/measured.md"]
     assert "built-in training | 80.0% | 60 s (55 to 90) | 99 s | 1.2 GB |" in pages["docs/measurements/measured.md"]
     assert "81.0% with fabric-fl and 83.0% with TensorFlow Federated" in pages["docs/measurements/measured.md"]
-    assert "With version 1.2, ten organisations" in pages["docs/measurements/algorithms.md"]
-    assert "row reach 90.0%" in pages["docs/measurements/algorithms.md"]
-    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measurements/algorithms.md"]
-    assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/measurements/algorithms.md"]
-    assert "With two classes each, FedAdam ended highest" in pages["docs/measurements/algorithms.md"]
+    assert "With version 1.2, ten organisations" in pages["docs/measurements/measured.md"]
+    assert "row reach 90.0%" in pages["docs/measurements/measured.md"]
+    assert "| SCAFFOLD | 80.0% after 10 rounds | diverged after 10 rounds |" in pages["docs/measurements/measured.md"]
+    assert "start with FedAdam: `training: {optimizer: sgd," in pages["docs/measurements/measured.md"]
+    assert "With two classes each, FedAdam ended highest" in pages["docs/measurements/measured.md"]
     assert [path.name for path in tmp_path.glob("*.png")] == ["convergence.png"]
 
 
@@ -81,8 +83,8 @@ def test_deployments_are_shown_only_together():
 
     pages = report.blocks(saved)
 
-    assert "| a job, deployed on Fabric | Flower's quickest clients | 1.50 |" in pages["README.md"]
-    assert "own `fit` | 80.0% | 120 s (90 to 130) | 30 s | 200 s | 0.12 |" in pages["docs/measurements/measured.md"]
+    assert "| a job, deployed on Fabric | Flower's quickest clients |  | 1.50 |" in pages["README.md"]
+    assert "own `fit` | 80.0% | 120 s (90 to 130) | 30 s | 200 s | 0.12 |" in pages["bench/results.md"]
     saved[DEPLOYED[-1].key]["commit"] = "b"
     assert not any(report.blocks(saved).values())
 
@@ -95,10 +97,10 @@ def test_an_algorithm_is_recommended_only_after_all_have_run_and_not_if_it_diver
 
     pages = report.blocks(saved)
 
-    assert "start with FedProx" in pages["docs/measurements/algorithms.md"]
-    assert "batch_size: 64" in pages["docs/measurements/algorithms.md"]
-    assert "5.0 points ahead of the worst.\n" in pages["docs/measurements/algorithms.md"]
-    assert "two classes" not in pages["docs/measurements/algorithms.md"]
+    assert "start with FedProx" in pages["docs/measurements/measured.md"]
+    assert "batch_size: 64" in pages["docs/measurements/measured.md"]
+    assert "5.0 points ahead of the worst.\n" in pages["docs/measurements/measured.md"]
+    assert "two classes" not in pages["docs/measurements/measured.md"]
 
 
 @pytest.mark.parametrize("name", ["flower", "flower-pytorch"])
@@ -132,13 +134,13 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
     monkeypatch.setattr(command.signal, "signal", lambda *_: None)
     monkeypatch.setattr(command, "measure", measure)
     monkeypatch.setattr(command, "run_conditions", lambda: {"commit": "first"})
-    arguments = ["fashion", "--only", "fabric-fl", "steps", "masked", "--seed", "0", "--results", str(file)]
+    arguments = ["fashion", "--only", "fabric-fl", "steps", "one-process", "--seed", "0", "--results", str(file)]
     monkeypatch.setattr(sys, "argv", arguments)
     with pytest.raises(KeyboardInterrupt):
         command.main()
     command.main()
 
-    assert measured == ["fabric-fl", "steps", "masked", "interrupted", *["fabric-fl", "steps"] * 2]
+    assert measured == ["fabric-fl", "steps", "one-process", "interrupted", *["fabric-fl", "steps"] * 2]
     assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [1, 5, 7]
     assert "| Keras: fabric-fl, built-in training | 50.0% | 5 s (1 to 7) |" in report.write(file)
 
@@ -152,7 +154,7 @@ def test_repeated_runs_take_turns_and_continue_after_an_interruption(tmp_path, m
     command.main()
 
     assert report.read(file)["fabric-fl/dirichlet/0"]["seconds"] == [12, 15, 17]
-    assert report.read(file)["masked/dirichlet/0"]["commit"] == "second"
+    assert report.read(file)["one-process/dirichlet/0"]["commit"] == "second"
 
 
 def test_the_targets_compare_only_runs_of_one_commit(tmp_path, monkeypatch):

@@ -22,7 +22,7 @@ def main(run: Run, number: int) -> None:
     options = own_code_options(run) if run.program == DEPLOYED_OWN_CODE else {}
     with fl.connect(f".network/org{number + 1}") as me:
         if number:
-            me.train(TASK, training, holdout=held_out, wait=True, **options)
+            me.train(TASK, training, holdout=held_out, wait=True, accept="plain-updates", **options)
             return
         network = data.network(run.seed)
         model, fields = (fl.weights_of(network), {}) if options else (network, built_in_fields(run))

@@ -94,7 +94,7 @@ class History:
     def _create_task(self) -> None:
         task = self._schedule.task
         with self._companies.member(1) as me:
-            me.create_task(task, fl.weights_of(job.initial_model()), **self._schedule.settings)
+            me.create_task(task, fl.weights_of(job.initial_model(task)), **self._schedule.settings)
         for company in COMPANIES:  # Another company's peer has the block a little later.
             self._companies.call(company, lambda ledger: ledger.task(task))
 

@@ -16,14 +16,16 @@ import numpy as np
 import fabric_fl as fl
 from hlf.osutil.polling import poll_until
 
-COLUMNS = 8
+COLUMNS = 128
+"""Enough weights for a paid task of four rounds to have scores under masks."""
 RESULT, ERROR, BARE_ERROR = "result:", "error:", "bare error:"
 """The words that begin a job's last line."""
 _HOLD_S = 10.0
 
 
-def initial_model() -> dict[str, np.ndarray]:
-    return {"w": np.ones(COLUMNS, np.float32)}
+def initial_model(task: str) -> dict[str, np.ndarray]:
+    """Return a task's own weights. From a masked task's, two plain updates would reveal the third."""
+    return {"w": np.random.default_rng(list(task.encode())).normal(size=COLUMNS).astype(np.float32)}
 
 
 def records_of(company: int, *, held_out: bool = False) -> np.ndarray:
@@ -64,7 +66,7 @@ def main(profile: str, company: int, task: str, folder: Path) -> None:
     try:
         with fl.connect(profile, on_step=on_step, on_wait=say) as me:
             holdout = records_of(company, held_out=True)
-            own = {"model": initial_model(), "fit": fit, "evaluate": evaluate}
+            own = {"model": initial_model(task), "fit": fit, "evaluate": evaluate}
             result = me.train(task, records_of(company), holdout=holdout, accept="plain-updates", **own)
             print(RESULT, result.digest, flush=True)
     except Exception as error:

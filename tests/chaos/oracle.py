@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
 
 import numpy as np
 
@@ -19,11 +18,11 @@ def balances(companies: Companies) -> dict[str, int]:
     return companies.call(1, lambda ledger: {each: ledger.balance(each) for each in map(msp_id_of, COMPANIES)})
 
 
-def expected_models(included: Sequence[Sequence[str]], settings: Mapping[str, Any]) -> Iterator[np.ndarray]:
+def expected_models(included: Sequence[Sequence[str]], schedule: Schedule) -> Iterator[np.ndarray]:
     """Yield each model of a task, given the MSP IDs of the companies whose updates it includes."""
     records = {msp_id_of(company): job.records_of(company) for company in COMPANIES}
-    momentum = settings.get("server", {}).get("momentum", 0)
-    weights = job.initial_model()["w"].astype(float)
+    momentum = schedule.settings.get("server", {}).get("momentum", 0)
+    weights = job.initial_model(schedule.task)["w"].astype(float)
     step = np.zeros_like(weights)
     for members in included:
         # The mean of the companies' means, weighted by their examples, is that of their pooled records.
@@ -56,7 +55,7 @@ def check_task(
                 yield f"the job of org{company} has not returned the last model's digest"
 
         models = [me.ledger.model(task, number) for number in range(1, head.j + 1)]
-        expected = expected_models([model.included for model in models], schedule.settings)
+        expected = expected_models([model.included for model in models], schedule)
         for model, weights in zip(models, expected, strict=True):
             (committed,) = me.model(task, model.j).tensors.values()
             if not np.allclose(committed, weights, rtol=0, atol=_TOLERANCE):

@@ -82,7 +82,7 @@ def draw_schedule(seed: int) -> Schedule:
 
 def _draw_settings(draw: random.Random) -> dict[str, Any]:
     settings: dict[str, Any] = {"rounds": 4, "budget": draw.choice((0, 600, 997)), "patience_s": PATIENCE_S}
-    if draw.random() < 0.4:
+    if draw.random() < 0.3:
         settings |= {"masking": False} | draw.choice(({}, {"k": 2}, {"sending": "in two steps"}))
     if draw.random() < 0.3:
         settings["server"] = {"step": "fedavgm", "momentum": 0.5}

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import json
+import shlex
 import shutil
+import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -29,6 +31,7 @@ pytestmark = [
     pytest.mark.timeout(1800),
 ]
 MSP_IDS = ["Org1MSP", "Org2MSP", "Org3MSP"]
+PROGRAM = f"python {HERE / 'users_program.py'} .network/$ORG"
 
 
 @pytest.fixture
@@ -50,20 +53,34 @@ def companies(tmp_path: Path) -> Iterator[Companies]:
         yield made
 
 
+def create(companies: Companies, creator: str, task: str, **settings: object) -> None:
+    companies[creator].shell(f"{PROGRAM} create {task} {shlex.quote(json.dumps(settings))}")
+    for company in companies.values():  # Their peers have the block a little later.
+        wait_for(lambda company=company: task in [each["id"] for each in company.query("tasks:List")], 60)
+
+
+def start_job(company: Company, arguments: str) -> subprocess.Popen[str]:
+    return company.begin(f"exec {PROGRAM} train {arguments}")
+
+
 def install_present_release(company: Company, task: str) -> None:
     """Replace the installed code, as `pip install` does, and start the company's job with it."""
     company.end_jobs()
     shutil.rmtree(company.machine.folder / "lib")
-    company.takes_part(task, 1)
+    start_job(company, task)
 
 
 def test_a_task_and_an_open_vote_outlast_the_upgrade_and_a_job_can_go_back(companies: Companies) -> None:
     org1, org2, org3 = companies.values()
     earlier = org1.shell("python -c 'from fl_chaincode.release import *; print(version_of(rules_digest()))'").stdout
+    wait_for(lambda: len(org1.query("participants:List")) == len(FOUNDERS), 60)
     org1.shell(f"fabric-fl tokens issue Org2MSP 900 --request-id open {OWN}")
-    companies.create("long", FOUNDERS, rounds=5000, horizon_rounds=5000, min_updates=2, patience_s=15)
+    create(companies, "org1", "masked", rounds=6, masking={"groups": 1})
+    finish([start_job(company, "masked 1") for company in companies.values()], 170)
+    assert org1.query("models:Latest", "masked")["j"] < 4
+    create(companies, "org1", "long", rounds=5000, horizon_rounds=5000, min_updates=2, patience_s=15)
     for company in companies.values():
-        company.takes_part("long", 1)
+        start_job(company, "long")
     witness = org2.machine.start(
         "python", str(HERE / "rules_witness.py"), ".network/org2", **org2.environment | {"PYTHONPATH": ""}
     )
@@ -90,7 +107,7 @@ def test_a_task_and_an_open_vote_outlast_the_upgrade_and_a_job_can_go_back(compa
         assert "org3 has yet to upgrade the contract" in org2.shell("fabric-fl network up").stderr
         await_model_of("Org1MSP", "Org2MSP")
         org3.end_jobs()
-        org3.takes_part("long", 1)  # still the earlier release
+        start_job(org3, "long")  # still the earlier release
         await_model_of(*MSP_IDS)
 
         install_present_release(org3, "long")
@@ -99,7 +116,8 @@ def test_a_task_and_an_open_vote_outlast_the_upgrade_and_a_job_can_go_back(compa
 
         org1.end_jobs()
         unpack(RELEASE, org1.machine.folder / "lib")
-        org1.takes_part("long", 1)
+        org1.shell("fabric-fl network up")
+        start_job(org1, "long")
         await_model_of(*MSP_IDS)
         org1.shell(f"fabric-fl task cancel long {OWN}")
         assert len(finish([company.jobs[-1] for company in companies.values()], 170)) == 1
@@ -112,4 +130,12 @@ def test_a_task_and_an_open_vote_outlast_the_upgrade_and_a_job_can_go_back(compa
         [f"peer0-{name}", version] for name in FOUNDERS for version in versions
     ), "each peer has endorsed with one set of rules under each definition"
     assert "issued to" in org3.shell(f"fabric-fl tokens issue Org2MSP 900 --request-id open {OWN}").stdout
-    org2.shell(f"fabric-fl audit export long long.tar {OWN}; fabric-fl audit verify long.tar")
+
+    assert len(finish([start_job(company, "masked") for company in companies.values()], 170)) == 1
+    assert org1.query("models:Latest", "masked")["j"] == 6
+    create(companies, "org2", "new", rounds=1)
+    refused = org1.shell(f"{PROGRAM} train new", check=False).stderr
+    assert "a newer version has created new" in refused
+    assert "Upgrade fabric-fl" in refused
+    for task in ("long", "masked"):
+        org2.shell(f"fabric-fl audit export {task} {task}.tar {OWN}; fabric-fl audit verify {task}.tar")

@@ -149,9 +149,9 @@ def test_an_existing_channel_runs_with_fabrics_builder_the_contracts_image_and_s
             shell.run(register)
         draft, create = create.splitlines()
         shells[1].run(f"{draft}; echo 'rounds: 2' >> task.yaml")  # The test network's blocks are slow.
-        shells[1].run(f"{create} > created.log 2>&1 & creating=$!")
+        shells[1].run(f"{create} --plain > created.log 2>&1 & creating=$!")  # Masks need three organisations.
         for shell in shells.values():
-            shell.start(take_part)
+            shell.start(f"{take_part.strip()} --accept-only plain-updates")
         for shell in shells.values():
             shell.finish()
         shells[1].run("wait $creating || { cat created.log; false; }")

@@ -28,6 +28,8 @@ HERE = Path(__file__).parent
 FOUNDERS = ("org1", "org2", "org3")
 NEWCOMER = "org4"
 OWN = "--profile .network/$ORG"
+MASKED = {"masking": {"groups": 1}, "scoring": {"rule": "none", "cap_percent": 200}, "first_model": 1}
+"""Changes for `Companies.create`. From the plain tasks' weights, those with other trainers would reveal an update."""
 
 
 class Place(Protocol):

@@ -2,7 +2,7 @@
 
 python coordinator_process.py ORGANISATION_FOLDER [TASK [CHANGES]]
 
-CHANGES are fields of the task, as JSON.
+CHANGES are fields of the task, as JSON. `first_model` is the seed of its initial weights.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ with connect(folder) as gateway:
     if sys.argv[2:]:
         task, changes = sys.argv[2], json.loads(sys.argv[3]) if sys.argv[3:] else {}
         store = BlobStore(profile.participant.store)
-        spec = task_specification(folder, store, id=task, rounds=2, k=3, min_updates=3, patience_s=30, budget=0)
+        usual = {"id": task, "rounds": 2, "k": 3, "min_updates": 3, "patience_s": 30, "budget": 0}
+        spec = task_specification(folder, store, changes.pop("first_model", 0), **usual)
         spec["scoring"] = {"rule": "leave-one-out", "cap_percent": 200}
         spec |= changes
         ledger.create_task(spec, [entry.id for entry in ledger.entries(profile.msp_id)] if spec["budget"] else ())

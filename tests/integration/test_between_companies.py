@@ -12,7 +12,7 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from companies import FOUNDERS, Companies, Company, lists_of
+from companies import FOUNDERS, MASKED, Companies, Company, lists_of
 from fabric_programs import needs_fabric
 from machines import Machine, machines, why_not
 from operators_page import example
@@ -132,10 +132,9 @@ def test_all_five_train_are_paid_and_audit_and_the_line_shows_no_blob(
     org1 = companies["org1"]
     for name in FOUNDERS[:2]:
         companies[name].shell("fabric-fl tokens issue Org1MSP 1000 --request-id first --profile .network/$ORG")
-    masked = {"masking": {"groups": 1}, "scoring": {"rule": "none", "cap_percent": 200}}
     with hosts["proxy"].all_traffic_captured(tmp_path / "traffic"):
         assert len(companies.train("scored", EVERYBODY, budget=1000, **ALL_FIVE)) == 1
-        assert len(companies.train("masked", EVERYBODY, **masked, **ALL_FIVE)) == 1
+        assert len(companies.train("masked", EVERYBODY, **MASKED, **ALL_FIVE)) == 1
 
     for task in ("scored", "masked"):
         assert [model["included"] for model in org1.query("models:List", task)[1:]] == [MSP_IDS, MSP_IDS]

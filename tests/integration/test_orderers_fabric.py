@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 import pytest
-from companies import FOUNDERS, OWN, Companies, Company, Folder, finish_all, lists_of
+from companies import FOUNDERS, MASKED, OWN, Companies, Company, Folder, finish_all, lists_of
 from fabric_programs import needs_fabric
 from pages import ROOT, Page, Shell, activated
 from waiting import wait_for
@@ -153,7 +153,7 @@ def test_up_and_status_fail_while_a_copied_orderer_crashes_and_rejoin_cures_it(s
 
 
 def test_the_three_members_peers_sign_a_model_file(sites: Companies) -> None:
-    assert len(sites.train("earlier", FOUNDERS, rounds=1, patience_s=120)) == 1
+    assert len(sites.train("earlier", FOUNDERS, rounds=1, patience_s=120, **MASKED)) == 1
 
     def is_signed_by_all() -> bool:  # An export waits only briefly once it has a majority.
         sites["org2"].shell(f"rm -f earlier.npz; fabric-fl models export earlier --out earlier.npz {OWN}")
@@ -189,7 +189,7 @@ def test_the_earlier_model_file_verifies_without_the_founders_root(sites: Compan
 
 
 def test_the_newcomers_auditor_follows_the_audit_page_after_the_founder_has_left(sites: Companies) -> None:
-    org4 = sites["org4"]  # It did not take part in the task, so all files come from the others' stores.
+    org4 = sites["org4"]  # It did not take part, so the masked updates come from the others' stores.
     enrolment, *steps = Page.read("audit.md").replacing({"task-1": "earlier", ".network/org3": ".network/org4"}).steps
     for name in ("examples", "chaincode", "hlf"):
         (org4.machine.folder / name).symlink_to(ROOT / name)

@@ -309,7 +309,8 @@ def test_the_founder_leaves_after_a_newcomer_has_added_an_orderer(sites: Compani
 
     wait_for(lambda: [each["member"] for each in ask(org4, "orderer list")] == ["org2", "org3", "org4"], 120)
     wait_for(lambda: has_lists(org4, 2, [2, 3, 4]), 120)
-    create(org2, "last", EVERYBODY[1:], **MASKED)
+    # With the model of the earlier tasks, the sum would reveal the newcomer's update.
+    create(org2, "last", EVERYBODY[1:], hidden=5, **MASKED)
     assert len(await_model(org2, "last", 2)["included"]) == 4
 
 

@@ -50,9 +50,9 @@ def specification(**changes: Any) -> dict[str, Any]:
     return specifications.specification(**shape, **learning) | changes
 
 
-def task_specification(folder: Path, store: BlobStore, **changes: Any) -> dict[str, Any]:
+def task_specification(folder: Path, store: BlobStore, first_model: int = 0, **changes: Any) -> dict[str, Any]:
     """Publish the initial model of a small network in a store; return the task that starts from it."""
-    described = describe_mlp([4, 3, 1], loss="binary_crossentropy", seed=0)
+    described = describe_mlp([4, 3, 1], loss="binary_crossentropy", seed=first_model)
     folder.mkdir(parents=True, exist_ok=True)
     file = write(described.initial, folder / "initial.safetensors")
     store.put(file.path, file.digest)

@@ -290,14 +290,17 @@ def test_the_module_has_the_newest_global_model_after_an_exception(tmp_path, is_
     torch.testing.assert_close(list(net.parameters()), list(expected.parameters()))
 
 
-@pytest.mark.parametrize(("named", "sizes"), [(None, [40] * 3), (16, [16] * 7 + [8])])
-def test_a_loader_keeps_its_batch_size_in_the_built_in_loop_unless_one_is_named(tmp_path, named, sizes):
+@pytest.mark.parametrize(
+    ("own", "named", "sizes"),
+    [([40], None, [40] * 3), ([40], 16, [16] * 7 + [8]), ([], None, [16] * 7 + [8]), ([], 30, [30] * 4)],
+)
+def test_a_loader_keeps_its_batch_size_in_the_built_in_loop_unless_one_is_named(tmp_path, own, named, sizes):
     net, seen = build(), []
     with network_in_memory(tmp_path, [], names=["North"]) as network:
         me = network["North"]
         me.create_task("task", net, input=4, loss=nn.CrossEntropyLoss(), rounds=1, batch_size=named, masking=False)
         net.register_forward_pre_hook(lambda layer, inputs: seen.append(len(inputs[0])) if layer.training else None)
-        me.train("task", DataLoader(TensorDataset(X, Y), 40), model=net)
+        me.train("task", DataLoader(TensorDataset(X, Y), *own), model=net)
 
     assert seen[-len(sizes) :] == sizes
 

@@ -343,7 +343,9 @@ class TorchTrainer(BaseTrainer, RankedTrainer):
     def _batch_size(self, task: TrainingTask) -> int:
         """Return the batch size of the built-in loop. Under `torchrun`, a loader's size is that of one rank."""
         own = getattr(getattr(self._given, "batch_sampler", None), "batch_size", None)
-        return task.batch_size_for(own and own * (self._ranks.size if self._ranks else 1))
+        if own is None or own == 1:  # A loader that names no size has 1.
+            return task.batch_size
+        return task.batch_size_for(own * (self._ranks.size if self._ranks else 1))
 
     def _run_own_loop(self, task: TrainingTask, module: TaskModule, seed: int) -> None:
         """Train with the user's `fit` instead of the built-in loop."""

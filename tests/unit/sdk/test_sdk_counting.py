@@ -63,6 +63,8 @@ def test_a_holdout_with_an_unknown_length_has_no_count_but_its_len_can_withhold_
         ([{"x": X[:5], "y": Y[:5]}] * 5 + [{"x": X[:2], "y": Y[:2]}], True),
         (list(zip(X, Y, strict=True)), False),
         ([(X[0], np.eye(3)[0])] * 12, False),
+        ([(X[0], np.eye(2)[n % 2]) for n in range(12)], False),
+        ([(Y[:3], np.array([0, 1, 0])), (Y[:3], np.array([1, 1, 0]))], True),
         (list(X), False),
         ([X, Y], False),
     ],

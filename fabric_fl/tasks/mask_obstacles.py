@@ -19,8 +19,8 @@ def obstacle_to_masks(settings: Mapping[str, Any]) -> str:
 
     Args:
         settings: The `trainers`, and the other settings that the creator has chosen, as a task file writes them.
-            A default `aggregation` has `heaviest`, too, so only the key `heaviest` says that it was chosen. Invalid
-            values are left to the contract.
+            A default `aggregation` has `heaviest`, too, so only the key `heaviest` says that it was chosen. The key
+            `adds_up` says that a training task's `max_examples` is 1. Invalid values are left to the contract.
     """
     trainers, k, least = len(settings["trainers"]), settings.get("k"), settings.get("min_updates")
     masking, aggregation, scoring = (_nested(settings, name) for name in ("masking", "aggregation", "scoring"))
@@ -33,6 +33,7 @@ def obstacle_to_masks(settings: Mapping[str, Any]) -> str:
         "an own rule compares single updates": rule == OWN_RULE,
         f"the rule `{rule}` compares single updates": is_robust and masking.get("groups", 1) == 1,
         "`heaviest` limits the weights of single updates": bool(settings.get("heaviest")),
+        "`max_examples` is 1, with which a masked task counts as an analysis": bool(settings.get("adds_up")),
         f"`k` is {k}, and masks need all {trainers} trainers in every round": isinstance(k, int) and 0 < k < trainers,
         f"`min_updates` is {least}, and a masked sum needs {smallest}": isinstance(least, int) and 0 < least < smallest,
         "`start` is `at once`, and masks wait until all trainers have joined": settings.get("start") == "at once",

@@ -148,7 +148,7 @@ def test_a_simulated_task_that_needs_no_consent_is_not_said_to_wait_for_one(tmp_
 
 def test_no_restart_is_advised_for_a_task_with_equal_weights_which_cannot_have_one(tmp_path):
     with separate_jobs(tmp_path) as jobs:
-        lose_the_last(jobs, max_examples=1).ledger.withdraw()
+        lose_the_last(jobs, max_examples=1, masking=True).ledger.withdraw()
 
         (step,) = next_steps(jobs.ledger, "Org1MSP")
         assert (step.command, "three new members" in step.why) == ("fabric-fl task cancel t", True)

@@ -27,6 +27,7 @@ OBSTACLES = {
     "`bits` is 8": {"bits": 8},
     "`median` compares": {"aggregation": {"rule": "median"}},
     "`heaviest` limits": {"aggregation": {"rule": "none", "heaviest": 3}},
+    "`max_examples` is 1": {"max_examples": 1},
     "an own rule": {"aggregation": damped},
     "`leave-one-out`": {"scoring": {"rule": "leave-one-out"}},
 }
@@ -95,6 +96,25 @@ def test_named_or_inherited_masks_lift_a_named_cap_on_weights(jobs):
 
     assert jobs.creator.create_task("t", MODEL, masking=True, **capped).masking
     assert jobs.creator.create_task("further", {"from": "t"}, **capped).masking
+
+
+def test_no_default_masks_lift_a_cap_that_was_chosen_for_an_earlier_task_or_for_its_successor(simulation):
+    north, capped = simulation["North"], {"aggregation": {"rule": "none", "heaviest": 2}}
+    north.create_task("capped", MODEL, **capped)
+    north.create_task("usual", MODEL)
+    north.create_task("lifted", MODEL, masking=True, max_examples=1, **capped)
+
+    assert north.create_task("inherits", {"from": "capped"}).masking is None
+    assert north.create_task("names", {"from": "usual"}, **capped).masking is None
+    assert north.create_task("stays-lifted", {"from": "lifted"}).masking
+
+
+def test_a_repeated_call_finds_its_masked_task_whose_cap_is_lifted(jobs):
+    north, capped = jobs.creator, {"aggregation": {"rule": "none", "heaviest": 2}}
+    north.create_task("t", MODEL)
+    stored = north.create_task("further", {"from": "t"}, masking=True, **capped)
+
+    assert north.create_task("further", {"from": "t"}, **capped) == stored
 
 
 def test_a_script_that_draws_new_weights_finds_its_plain_task(jobs):

@@ -45,8 +45,8 @@ def network(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def fabric_version():
-    """Whose answers are expected, as (major, minor): that of the programs found; devnet gives those of the newest."""
-    return (3, 1) if ENGINE == "devnet" else Tools({"peer": find_program("peer", os.environ)}).version()[:2]
+    """Whose answers are expected, as (major, minor, patch): that of the programs found, or the one devnet follows."""
+    return (3, 1, 5) if ENGINE == "devnet" else Tools({"peer": find_program("peer", os.environ)}).version()
 
 
 @pytest.fixture

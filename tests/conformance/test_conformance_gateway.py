@@ -13,6 +13,9 @@ from raw import Invocation, send, submit
 from hlf import protoutil
 from hlf.gateway import CommitError, CommitStatusError, EndorseError, EvaluateError, Gateway, SubmitError
 
+CHECKS_WRITERS = (3, 1, 6)
+"""From this version on, the gateway checks a transaction's signature before an orderer does."""
+
 
 def code_of(caught):
     return caught.value.code()
@@ -214,28 +217,36 @@ def test_a_submit_request_needs_a_signed_transaction(network, key):
     assert caught.value.details() == "prepared transaction must be signed"
 
 
-def test_a_wrong_signature_over_a_transaction_is_refused_by_the_orderer(network, key):
+def test_a_wrong_signature_over_a_transaction_is_refused(network, key, fabric_version):
     invocation = Invocation(network, "Put", key, "v")
     envelope = invocation.transaction()
     forged = common_pb2.Envelope(payload=envelope.payload, signature=invocation.identity.sign(b"something else"))
     with pytest.raises(grpc.RpcError) as caught:
         send(network, forged, invocation.tx_id)
-    assert code_of(caught) is grpc.StatusCode.ABORTED
-    assert "received unsuccessful response from orderer: status=FORBIDDEN" in caught.value.details()
+    if fabric_version >= CHECKS_WRITERS:
+        assert code_of(caught) is grpc.StatusCode.PERMISSION_DENIED
+        assert "/Channel/Application/Writers" in caught.value.details()
+    else:
+        assert code_of(caught) is grpc.StatusCode.ABORTED
+        assert "received unsuccessful response from orderer: status=FORBIDDEN" in caught.value.details()
 
 
-def test_a_malformed_transaction_is_refused_by_the_orderer(network):
+def test_a_malformed_transaction_is_refused(network, fabric_version):
     with pytest.raises(grpc.RpcError) as caught:
         send(network, common_pb2.Envelope(payload=b"\xff\xff\xff", signature=b"x"))
-    assert code_of(caught) is grpc.StatusCode.ABORTED
-    assert "status=BAD_REQUEST" in caught.value.details()
+    if fabric_version >= CHECKS_WRITERS:
+        assert code_of(caught) is grpc.StatusCode.PERMISSION_DENIED
+        assert "cannot parse" in caught.value.details()
+    else:
+        assert code_of(caught) is grpc.StatusCode.ABORTED
+        assert "status=BAD_REQUEST" in caught.value.details()
 
 
-def test_a_gateway_reports_a_refusal_of_the_orderer_as_a_submit_error(network, contract, key):
+def test_a_gateway_reports_a_refused_transaction_as_a_submit_error(network, contract, key, fabric_version):
     own = network.organisations[0]
     transaction = contract.new_proposal("Put", key, "v").endorse()
     wrong = own.identity.sign(b"something else")
-    with pytest.raises(SubmitError, match="FORBIDDEN"):
+    with pytest.raises(SubmitError, match="PERMISSION_DENIED" if fabric_version >= CHECKS_WRITERS else "FORBIDDEN"):
         own.gateway.new_signed_transaction(transaction.get_bytes(), wrong).submit()
 
 
@@ -345,7 +356,7 @@ def test_an_envelope_that_is_too_large_is_refused(network):
         signature_header=protoutil.signature_header(network.organisations[0].identity.serialize()).SerializeToString(),
     )
     payload = common_pb2.Payload(header=header, data=b"\0" * limit).SerializeToString()
-    envelope = common_pb2.Envelope(payload=payload, signature=b"x")
+    envelope = common_pb2.Envelope(payload=payload, signature=network.organisations[0].identity.sign(payload))
     with pytest.raises(grpc.RpcError) as caught:
         submit(network, envelope, "ab" * 32)
     assert code_of(caught) is grpc.StatusCode.ABORTED

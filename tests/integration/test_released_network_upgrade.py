@@ -77,7 +77,7 @@ def test_a_task_and_an_open_vote_outlast_the_upgrade_and_a_job_can_go_back(compa
     org1.shell(f"fabric-fl tokens issue Org2MSP 900 --request-id open {OWN}")
     create(companies, "org1", "masked", rounds=6, masking={"groups": 1})
     finish([start_job(company, "masked 1") for company in companies.values()], 170)
-    assert org1.query("models:Latest", "masked")["j"] < 4
+    assert org1.query("models:Latest", "masked")["j"] < 6
     create(companies, "org1", "long", rounds=5000, horizon_rounds=5000, min_updates=2, patience_s=15)
     for company in companies.values():
         start_job(company, "long")

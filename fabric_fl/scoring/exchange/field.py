@@ -54,7 +54,7 @@ def limbs(rows: Elements) -> Limbs:
 
 def inner_products(left: Limbs, right: Limbs) -> Elements:
     """Return the inner product of each left row with each right row. It is exact for up to 2^19 columns."""
-    with single_threaded_blas():
+    with single_threaded_blas(may_wait=False):  # Other validators wait for a holder's answers.
         flat = left.reshape(-1, left.shape[2]) @ right.reshape(-1, right.shape[2]).T
     parts = flat.reshape(4, left.shape[1], 4, right.shape[1])
     total = np.zeros((left.shape[1], right.shape[1]), np.uint64)

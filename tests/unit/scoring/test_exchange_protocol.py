@@ -1,5 +1,6 @@
 """The score exchange opens the right products, finds false messages, and reveals no more than its page says."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import replace
 
@@ -13,6 +14,7 @@ from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob
 from fabric_fl.aggregation.unscored import UnscoredError
 from fabric_fl.aggregation.wide import WideTensors
+from fabric_fl.scoring.blas import single_threaded_blas
 from fabric_fl.scoring.exchange.field import PRIME, lagrange, matmul, pseudorandom, reduced, signed, times, to_field
 from fabric_fl.scoring.exchange.integers import GroupIntegers
 from fabric_fl.scoring.exchange.probes import limited_scores
@@ -34,6 +36,11 @@ def reason_of(call):
 def reading(exchange, *weights):
     """Return probes, or a share of them, each of which selects one weight."""
     return to_field([exchange.sketch(np.eye(exchange.round.width, dtype=int)[weight]) for weight in weights])
+
+
+def test_a_holders_product_does_not_wait_for_a_thread_that_scores_a_large_model():
+    with ThreadPoolExecutor(1) as holder, single_threaded_blas():
+        assert holder.submit(matmul, to_field([[2, 3]]), to_field([[4], [5]])).result(10).tolist() == [[23]]
 
 
 def test_the_fields_matrix_product_equals_that_of_pythons_integers():

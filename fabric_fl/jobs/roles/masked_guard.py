@@ -67,6 +67,8 @@ class OwnGuard:
     def _models_elsewhere(self, digest: str) -> list[tuple[Task, Model]]:
         """Return the models with this digest in this trainer's other masked tasks. That searches all models."""
         context, ledger = self._context, self._context.ledger.tolerant()
+        if context.organisation.is_simulated:  # It compares no training tasks.
+            return []
         found = (model for model in ledger.models_with_digest(digest) if model.task != context.task.id)
         pairs = ((ledger.task(model.task), model) for model in found)
         return [(task, model) for task, model in pairs if task.masking is not None and context.msp_id in task.trainers]

@@ -20,7 +20,8 @@ def obstacle_to_masks(settings: Mapping[str, Any]) -> str:
     Args:
         settings: The `trainers`, and the other settings that the creator has chosen, as a task file writes them.
             A default `aggregation` has `heaviest`, too, so only the key `heaviest` says that it was chosen. The key
-            `adds_up` says that a training task's `max_examples` is 1. Invalid values are left to the contract.
+            `adds_up` says that a training task's `max_examples` is 1, and `standing` that this rule's scores are
+            wanted. Invalid values are left to the contract.
     """
     trainers, k, least = len(settings["trainers"]), settings.get("k"), settings.get("min_updates")
     masking, aggregation, scoring = (_nested(settings, name) for name in ("masking", "aggregation", "scoring"))
@@ -40,6 +41,7 @@ def obstacle_to_masks(settings: Mapping[str, Any]) -> str:
         "`sending` is `in two steps`, and a masked update takes one": settings.get("sending") == "in two steps",
         "`bits` is 8, and masks need 16 or 32": settings.get("bits") == 8,
         "the scoring rule `leave-one-out` reads single updates": scoring.get("rule") == "leave-one-out",
+        "the scoring rule `standing` reads single updates, unlike `merit`": bool(settings.get("standing")),
         "under masks, `privacy` rules out the `guard`": settings.get("guard") is True and "privacy" in settings,
     }
     return next((cause for cause, applies in obstacles.items() if applies), "")

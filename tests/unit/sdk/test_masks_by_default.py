@@ -2,6 +2,7 @@
 
 import threading
 
+import numpy as np
 import pytest
 from network_in_memory import network_in_memory
 from own_rules import damped
@@ -30,6 +31,7 @@ OBSTACLES = {
     "`max_examples` is 1": {"max_examples": 1},
     "an own rule": {"aggregation": damped},
     "`leave-one-out`": {"scoring": {"rule": "leave-one-out"}},
+    "`standing`": {"scoring": {"rule": "standing"}},
 }
 
 
@@ -107,6 +109,29 @@ def test_no_default_masks_lift_a_cap_that_was_chosen_for_an_earlier_task_or_for_
     assert north.create_task("inherits", {"from": "capped"}).masking is None
     assert north.create_task("names", {"from": "usual"}, **capped).masking is None
     assert north.create_task("stays-lifted", {"from": "lifted"}).masking
+
+
+def test_no_default_masks_turn_an_inherited_payment_by_standing_into_equal_ones(jobs):
+    north, standing = jobs.creator, {"scoring": {"rule": "standing"}}
+    north.create_task("open", MODEL, masking=False, **standing)
+    north.create_task("hidden", MODEL, masking=True, **standing)
+
+    with pytest.raises(fl.FabricFLError, match="`standing` reads"):
+        north.create_task("paid", {"from": "open"}, budget=800)
+    assert north.create_task("unpaid", {"from": "open"}).masking
+    assert north.create_task("still-hidden", {"from": "hidden"}, budget=800).masking
+
+
+def test_a_simulation_compares_a_task_with_the_guard_and_one_without_it(simulation):
+    def overlong(model, job):
+        return {"w": model["w"] + (30 if job.organisation == "East" else 0.01)}
+
+    model, data, means = {"w": np.full(3, 0.1)}, {name: table(n) for n, name in enumerate(NAMES)}, []
+    for task, guard in (("without", False), ("with", True)):
+        simulation["North"].create_task(task, fl.weights_of(model), rounds=1, guard=guard)
+        means.append(simulation.train(task, data, model=dict(model), fit=overlong).model["w"].mean())
+
+    assert means[0] > 1 > means[1]
 
 
 def test_a_repeated_call_finds_its_masked_task_whose_cap_is_lifted(jobs):

@@ -41,7 +41,7 @@ def test_a_reward_budget_or_named_scoring_asks_for_it_and_the_same_call_matches(
         ({"weights": 3}, "fewer than 25 weights for each round"),
         ({"weights": 99}, "fewer than 25 weights for each round"),
         ({"validators": NAMES[:2], "scoring": {"checking_percent": 0}}, "fewer than three of its trainers validate"),
-        ({"scoring": {"rule": "standing"}}, "its scoring rule is standing"),
+        ({"scoring": {"rule": "standing"}, "masking": True}, "its scoring rule is standing"),
         ({"scoring": {"exchange": False}}, "created without `scoring.exchange`"),
     ],
 )

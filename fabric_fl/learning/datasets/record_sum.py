@@ -9,7 +9,7 @@ from typing import Any
 import numpy as np
 
 from fabric_fl.learning.datasets.convert import Array
-from fabric_fl.learning.datasets.digests import digests_of
+from fabric_fl.learning.datasets.digests import comparable, digests_of_arrays, is_in_memory
 from fabric_fl.learning.nested_arrays.convert import as_array, leaves
 
 _MOST_BYTES = 10**9  # Hashing more would delay every start of a job.
@@ -37,13 +37,7 @@ def _columns(data: Any) -> list[Array]:
     if isinstance(data, list) and (len(data) > _MOST_PARTS or not all(hasattr(part, "shape") for part in data)):
         return []
     parts = [part for _, part in sorted(leaves(data), key=lambda named: named[0])]
-    return [as_array(part) for part in parts] if all(map(_is_in_memory, parts)) else []
-
-
-def _is_in_memory(part: Any) -> bool:
-    """Return whether this is an array, a tensor or a data frame, and not a reader of a file such as HDF5."""
-    is_convertible = any(hasattr(type(part), name) for name in ("numpy", "to_numpy", "block_until_ready"))
-    return isinstance(part, np.ndarray) or (is_convertible and hasattr(part, "__array__"))
+    return [as_array(part) for part in parts] if all(map(is_in_memory, parts)) else []
 
 
 def _rows(columns: list[Array]) -> Iterator[bytes]:
@@ -58,9 +52,9 @@ def _rows(columns: list[Array]) -> Iterator[bytes]:
 def _as_bytes(rows: Array) -> Array:
     if rows.dtype.kind in "biuf":
         with np.errstate(over="ignore"):
-            rows = rows.astype(np.float32) + np.float32(0)  # The sum turns -0 into 0.
+            rows = comparable(rows)
     elif rows.dtype.kind != "c":
-        if (digests := digests_of(rows)) is None:
+        if (digests := digests_of_arrays([[rows]])) is None:
             raise TypeError("the values of an object are unknown")
-        rows = np.array([list(digest) for digest in digests], np.uint8)
+        rows = np.frombuffer(b"".join(digests), np.uint8).reshape(len(digests), -1)
     return np.ascontiguousarray(rows.reshape(len(rows), -1)).view(np.uint8)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+import numpy as np
+
 from fabric_fl.aggregation.block_reader import UpdatePass
 from fabric_fl.aggregation.errors import AggregationError
 from fabric_fl.aggregation.inputs import RoundInputs, UpdateInput
@@ -60,5 +62,7 @@ class FactorSum:
         total = combined(factors, q)
         shares = [count * FACTOR_UNIT // (sum(examples) or 1) for count in examples]
         for part in self._statistics.within(number):
-            total[part] = combined(shares, q[:, part])
+            mean = combined(shares, q[:, part])
+            total = total.astype(np.result_type(total, mean), copy=False)
+            total[part] = mean
         return total

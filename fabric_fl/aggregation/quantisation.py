@@ -27,7 +27,7 @@ Float64 = npt.NDArray[np.float64]
 Quantised = npt.NDArray[np.signedinteger[Any]]
 """Quantised values: int32, or int64 in wide tensors."""
 Sums = npt.NDArray[Any]
-"""Exact sums of quantised values: int64, or Python's integers if the values exceed int32."""
+"""Exact sums of quantised values: int64, or Python's integers if they could exceed that."""
 
 MAX_BOUND = (1 << 31) - 1
 BLOCK = 1 << 17

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from fabric_fl.aggregation.quantisation import Int32, Int64, Quantised, Sums
+from fabric_fl.aggregation.quantisation import Int32, Int64, Quantised, Sums, max_magnitude
 
 INT32_LIMIT = 1 << 31
 """Sums below this limit fit int32."""
@@ -31,8 +31,11 @@ _BUFFER_ELEMENTS = 1 << 17
 
 
 def combined(factors: Sequence[int], q: Quantised) -> Sums:
-    """Return the exact sum of the rows of `q`, each times its factor. With int32, the sum must fit int64."""
-    if q.dtype == np.int64:
+    """Return the exact sum of the rows of `q`, each times its factor. With int32, the sum must fit int64.
+
+    The result holds Python's integers, which are far slower, only if it could exceed int64.
+    """
+    if q.dtype == np.int64 and sum(map(abs, factors)) * max_magnitude(q) > np.iinfo(np.int64).max:
         return np.asarray(np.array(factors, object) @ q.astype(object))
     return np.asarray(np.einsum("i,ij->j", np.array(factors, np.int64), q))
 

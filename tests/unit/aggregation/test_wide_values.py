@@ -14,10 +14,12 @@ from safetensors.numpy import load
 
 from fabric_fl.aggregation import BlobError, UpdateHeader, aggregate, block_reader, decode, encode, read_model
 from fabric_fl.aggregation.aggregator import inner_products, leave_one_out_models
+from fabric_fl.aggregation.inner_products import Products
 from fabric_fl.aggregation.masking.keys import ROUND
 from fabric_fl.aggregation.masking.keystream import PairMask
 from fabric_fl.aggregation.masking.narrow import NarrowUpdate
 from fabric_fl.aggregation.masking.weighting import UpdateWeighting, masked_blob, replace_mask
+from fabric_fl.aggregation.weighted_sum import combined
 from fabric_fl.learning import TrainResult, make_update
 from fabric_fl.scoring.updates import Held
 from fl_chaincode.records import RuleOutput
@@ -184,6 +186,38 @@ def test_an_own_rule_the_guard_and_leave_one_out_models_are_exact(tmp_path, wide
     products = [[sum(a * b for a, b in zip(q[i], q[j], strict=True)) for j in q] for i in q]
     assert inner_products(round_.inputs).products == products
     round_.assert_result([sum(factors[who] * q[who][at] for who in q) for at in range(len(round_.flags))], 2**24)
+
+
+def test_an_own_rules_statistics_can_exceed_int64_although_its_other_sums_do_not(tmp_path):
+    factors = dict(zip(EXAMPLES, (3, -2, 1), strict=True))
+    round_, q = plain(tmp_path, "all")
+    server, output = {**round_.inputs.server, "statistics": [1]}, RuleOutput(factors, {})
+    shares = {who: count * 2**24 // sum(EXAMPLES.values()) for who, count in EXAMPLES.items()}
+    places = range(len(round_.flags))
+    total = [sum((shares if 6 <= at < 10 else factors)[who] * q[who][at] for who in q) for at in places]
+
+    result = aggregate(replace(round_.inputs, server=server, rule={"rule": "own"}, rule_output=output), tmp_path)
+
+    assert result.aggregate == independent.wide_aggregate_digest(total, round_.flags)
+
+
+@pytest.mark.parametrize("factor", [2**19 - 2, 2**19 - 1, 2**19])
+def test_a_weighted_sum_is_exact_on_both_sides_of_the_range_of_int64(factor):
+    q = np.array([[WIDE_BOUND, -WIDE_BOUND], [-WIDE_BOUND, WIDE_BOUND]])
+
+    assert combined([factor, -1], q).tolist() == [(factor + 1) * WIDE_BOUND, -(factor + 1) * WIDE_BOUND]
+
+
+@pytest.mark.parametrize("pairs", [False, True])
+def test_the_inner_products_of_any_int64_values_are_exact(pairs):
+    q = np.random.default_rng(0).integers(-(2**63), 2**63, (3, 500))
+    products = Products(3, pairs=pairs)
+
+    products.add(q)
+
+    expected = [[sum(a * b for a, b in zip(i, j, strict=True)) for j in q.tolist()] for i in q.tolist()]
+    assert products.squares() == [expected[at][at] for at in range(3)]
+    assert not pairs or products.matrix() == expected
 
 
 @pytest.mark.parametrize(

@@ -8,7 +8,7 @@ import numpy as np
 sys.path.append(str(Path(__file__).parents[1]))
 
 from chaos import firewall, job, oracle
-from chaos.schedule import Fault, draw_schedule
+from chaos.schedule import Fault, Schedule, draw_schedule
 
 
 def faults_of(schedule):
@@ -53,11 +53,13 @@ def test_a_one_way_partition_drops_only_one_companys_connections_to_the_others()
 
 def test_the_oracle_weights_updates_by_examples_and_keeps_momentum():
     first, second = (job.records_of(company).mean(axis=0) for company in (1, 2))
-    step = (60 * (first - 1) + 100 * (second - 1)) / 160 / 2
+    schedule = Schedule("seed-1", {"server": {"momentum": 0.5}}, ())
+    start = job.initial_model(schedule.task)["w"].astype(float)
+    step = (60 * (first - start) + 100 * (second - start)) / 160 / 2
 
-    models = oracle.expected_models([["Org1MSP", "Org2MSP"], ["Org1MSP"]], {"server": {"momentum": 0.5}})
+    models = oracle.expected_models([["Org1MSP", "Org2MSP"], ["Org1MSP"]], schedule)
 
-    np.testing.assert_allclose(list(models), [1 + step, (1 + step + first) / 2 + step / 2])
+    np.testing.assert_allclose(list(models), [start + step, (start + step + first) / 2 + step / 2])
 
 
 def test_a_job_may_fail_only_with_an_explained_error_and_only_at_a_faulty_company():

@@ -27,6 +27,11 @@ class ErrorSum:
         """The L2 norm of the error divided by that of the update; 0 if the update is 0."""
         return sqrt(self.error / self.update) if self.update else 0.0
 
+    @property
+    def typical(self) -> float:
+        """The root of the mean squared error."""
+        return sqrt(self.error / self.count) if self.count else 0.0
+
     def add(self, exact: Float64, rounded: Float64, unit: float = 1) -> None:
         """Add a flat slice of the array before and after rounding, in which 1 stands for `unit` units."""
         difference = rounded - exact

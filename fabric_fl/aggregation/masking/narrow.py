@@ -72,6 +72,11 @@ def last_changes(
     return [moved[index] if index in averaged else change for index, change in enumerate(changes)]
 
 
+def largest_weights(model: BlobFile, layout: Layout) -> list[float]:
+    """Return the largest magnitude in each tensor of a verified model."""
+    return _largest(_slices(model, layout, "F32"), layout)
+
+
 def shared_shifts(changes: Sequence[float], f: int, bound: int) -> tuple[int, ...]:
     """Return each tensor's smallest shift at which `HEADROOM` times its change, but at most `bound`, fits 16 bits.
 

@@ -67,19 +67,26 @@ def test_a_hundredfold_change_loses_no_value_and_is_scored_and_audited(tmp_path)
         assert replay_task(jobs.ledger, jobs.creator._member.reader, "t", tmp_path / "replay").identical
 
 
-def test_an_update_that_16_bits_would_drown_has_32(tmp_path):
-    factors = {("West", 1): 1e-3, ("West", 2): 1e-3}
+@pytest.mark.parametrize(("size", "falls_back"), [(0.003, False), (0, True)])
+def test_a_drowned_array_needs_32_bits_only_if_its_error_matters_beside_its_weights(tmp_path, size, falls_back):
+    def model():
+        return zeros() | {"key bias": np.full(SIZE, size, np.float32), "v": np.zeros(SIZE, np.float32)}
+
+    def fit(model, job):
+        changes = {"w": 2e-3, "v": 2e-3, "key bias": 1.5e-6}
+        return {name: array + changes[name] * PATTERNS[job.organisation] for name, array in model.items()}
+
     with separate_jobs(tmp_path) as jobs:
-        jobs.create("t", fl.weights_of(zeros), **NARROW)
+        jobs.create("t", fl.weights_of(model), **NARROW | {"rounds": 2})
 
-        assert jobs.run("t", **options(NAMES, factors)) == {}
+        assert jobs.run("t", **{name: {"model": model, "fit": fit} for name in NAMES}) == {}
 
-        assert [bool(jobs.ledger.round("t", number).fallbacks) for number in (2, 3)] == [True, False]
+        assert bool(jobs.ledger.round("t", 2).fallbacks) == falls_back
 
 
 def test_the_sum_after_a_fallback_has_each_update_in_full_so_its_remainders_show_no_member(tmp_path):
-    """Rounded updates would be multiples of one step. The sum's remainders would then be the small update of West."""
-    factors = {("West", 1): 1e-3, ("West", 2): 1e-3}
+    """Rounded updates would be multiples of one step. The sum's remainders would then be West's update."""
+    factors = {("West", 2): 100}
     with separate_jobs(tmp_path) as jobs:
         jobs.create("narrow", fl.weights_of(zeros), **NARROW)
         jobs.create("full", fl.weights_of(zeros), **NARROW | {"bits": 32})

@@ -111,6 +111,19 @@ def test_no_default_masks_lift_a_cap_that_was_chosen_for_an_earlier_task_or_for_
     assert north.create_task("stays-lifted", {"from": "lifted"}).masking
 
 
+def test_no_default_masks_select_all_trainers_after_a_task_whose_creator_has_chosen_fewer(jobs):
+    north = jobs.creator
+    north.create_task("turns", MODEL, masking=False, k=2)
+    stored = north.create_task("stored", {"from": "turns"}, masking=False)
+
+    with pytest.raises(fl.FabricFLError, match="`k` is 2"):
+        north.create_task("never", {"from": "turns"})
+    assert stored.k == 2
+    assert north.create_task("named", {"from": "turns"}, masking=True).k == 4
+    assert north.create_task("all", {"from": "turns"}, k=4).masking
+    assert north.create_task("stored", {"from": "turns"}) == stored
+
+
 def test_no_default_masks_turn_an_inherited_payment_by_standing_into_equal_ones(jobs):
     north, standing = jobs.creator, {"scoring": {"rule": "standing"}}
     north.create_task("open", MODEL, masking=False, **standing)

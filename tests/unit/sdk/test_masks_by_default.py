@@ -124,6 +124,22 @@ def test_no_default_masks_select_all_trainers_after_a_task_whose_creator_has_cho
     assert north.create_task("stored", {"from": "turns"}) == stored
 
 
+def test_no_default_masks_remove_the_guard_that_was_chosen_for_an_earlier_task_with_noise(jobs):
+    north, noise = jobs.creator, {"purpose": "care", "privacy": {"epsilon": 1}}
+    for me in jobs.members.values():
+        me.declare("care", table(0), epsilon=20)
+    north.create_task("guarded", MODEL, masking=False, guard=True, **noise)
+    north.create_task("usual", MODEL, masking=False, **noise)
+    stored = north.create_task("stored", {"from": "guarded"}, masking=False)
+
+    with pytest.raises(fl.FabricFLError, match="rules out the `guard`"):
+        north.create_task("never", {"from": "guarded"})
+    assert stored.guard
+    assert north.create_task("stored", {"from": "guarded"}) == stored
+    assert north.create_task("without", {"from": "guarded"}, guard=False).masking
+    assert north.create_task("further", {"from": "usual"}).masking
+
+
 def test_no_default_masks_turn_an_inherited_payment_by_standing_into_equal_ones(jobs):
     north, standing = jobs.creator, {"scoring": {"rule": "standing"}}
     north.create_task("open", MODEL, masking=False, **standing)

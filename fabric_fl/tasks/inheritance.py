@@ -9,7 +9,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from fabric_fl.ledger.group_plans import has_former_default
-from fabric_fl.tasks.taskfields import default_max_examples
+from fabric_fl.tasks.taskfields import DEFAULT_GROUP_SIZE, default_max_examples
 from fabric_fl.tasks.update_width import inherited_width
 from fabric_fl.tasks.validator_draw import drawn_validators
 from fl_chaincode.records import Task
@@ -28,6 +28,15 @@ _OF_TRAINING = {"optimizer": ("learning_rate", *SETTINGS), "algorithm": ("mu",)}
 def inheritable_fields(earlier: Task) -> dict[str, Any]:
     """Return all fields of a task that can pass to one that continues it, as the ledger has them."""
     return {name: value for name, value in earlier.to_json().items() if name not in _NEVER}
+
+
+def has_usual_groups(task: Task) -> bool:
+    """Return whether a task has several groups that a default may have given it, so that they are no sign of a choice.
+
+    Such groups are not small, and the task's rule does not compare them.
+    """
+    groups = task.groups
+    return len(groups) > 1 and min(map(len, groups)) >= DEFAULT_GROUP_SIZE and task.aggregation.groups == 1
 
 
 def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collection[str]) -> dict[str, Any]:
@@ -64,6 +73,8 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
     fields = {name: record[name] for name in names if record.get(name) is not None and name not in turned_off}
     if "masking" in fields and not are_same:  # The listed groups are those of other trainers.
         fields["masking"].pop("members", None)
+        if has_usual_groups(earlier) and len(given["trainers"]) < DEFAULT_GROUP_SIZE * len(earlier.groups):
+            del fields["masking"]["groups"]
     fields |= inherited_width(record, is_masked="masking" in fields or "masking" in given)
     if "masking" not in changed:
         fields["sending"] = earlier.sending

@@ -20,8 +20,8 @@ def obstacle_to_masks(settings: Mapping[str, Any]) -> str:
     Args:
         settings: The `trainers`, and the other settings that the creator has chosen, as a task file writes them.
             A default `aggregation` has `heaviest`, too, so only the key `heaviest` says that it was chosen. The key
-            `adds_up` says that a training task's `max_examples` is 1, and `standing` that this rule's scores are
-            wanted. Invalid values are left to the contract.
+            `adds_up` says that a training task's `max_examples` is 1, `standing` that this rule's scores are
+            wanted, and `usual_groups` that inherited groups may be a default. The contract rejects invalid values.
     """
     trainers, k, least = len(settings["trainers"]), settings.get("k"), settings.get("min_updates")
     masking, aggregation, scoring = (_nested(settings, name) for name in ("masking", "aggregation", "scoring"))
@@ -29,10 +29,11 @@ def obstacle_to_masks(settings: Mapping[str, Any]) -> str:
     smallest = min(group_sizes({**settings, "masking": usual | masking}), default=trainers)
     rule = str(aggregation.get("rule"))
     is_robust = rule in ROBUST and not ROBUST[rule].weighted
+    has_chosen_groups = masking.get("groups", 1) != 1 and not settings.get("usual_groups")
     obstacles = {
         f"masks need {in_words(MIN_GROUP_SIZE)} trainers, and it has {in_words(trainers)}": trainers < MIN_GROUP_SIZE,
         "an own rule compares single updates": rule == OWN_RULE,
-        f"the rule `{rule}` compares single updates": is_robust and masking.get("groups", 1) == 1,
+        f"the rule `{rule}` compares single updates": is_robust and not has_chosen_groups,
         "`heaviest` limits the weights of single updates": bool(settings.get("heaviest")),
         "`max_examples` is 1, with which a masked task counts as an analysis": bool(settings.get("adds_up")),
         f"`k` is {k}, and masks need all {trainers} trainers in every round": isinstance(k, int) and 0 < k < trainers,

@@ -140,6 +140,25 @@ def test_no_default_masks_remove_the_guard_that_was_chosen_for_an_earlier_task_w
     assert north.create_task("further", {"from": "usual"}).masking
 
 
+def test_default_groups_bind_neither_fewer_trainers_nor_a_robust_rule_in_a_continued_task(tmp_path):
+    names, median = [f"Site {number}" for number in range(12)], {"aggregation": {"rule": "median"}}
+    with network_in_memory(tmp_path, None, names=names) as network:
+        create = network[names[0]].create_task
+        create("usual", MODEL)
+        create("small", MODEL, masking={"groups": 4})
+        create("robust", MODEL, masking={"groups": 3}, **median)
+        fewer = [create(f"of-{count}", {"from": "usual"}, trainers=names[:count]) for count in (3, 7, 8)]
+
+        assert [task.masking.groups for task in fewer] == [1, 1, 2]
+        stored = create("stored", {"from": "usual"}, trainers=names[:9], masking={"groups": 3})
+        assert create("stored", {"from": "usual"}, trainers=names[:9]) == stored
+        assert create("updates", {"from": "usual"}, **median).masking is None
+        assert create("named", {"from": "usual"}, masking={"groups": 3}, **median).masking.groups == 3
+        assert create("named", {"from": "usual"}, **median).masking.groups == 3
+        assert create("chosen", {"from": "small"}, **median).masking.groups == 4
+        assert create("still-robust", {"from": "robust"}, trainers=names[:9]).masking.groups == 3
+
+
 def test_no_default_masks_turn_an_inherited_payment_by_standing_into_equal_ones(jobs):
     north, standing = jobs.creator, {"scoring": {"rule": "standing"}}
     north.create_task("open", MODEL, masking=False, **standing)

@@ -75,7 +75,7 @@ def inherit_fields(earlier: Task, given: Mapping[str, Any], turned_off: Collecti
         fields["masking"].pop("members", None)
         if has_usual_groups(earlier) and len(given["trainers"]) < DEFAULT_GROUP_SIZE * len(earlier.groups):
             del fields["masking"]["groups"]
-    fields |= inherited_width(record, is_masked="masking" in fields or "masking" in given)
+    fields |= inherited_width(record, is_masked="masking" in fields or "masking" in given, server=given.get("server"))
     if "masking" not in changed:
         fields["sending"] = earlier.sending
     if not changed & {"masking", "privacy", "scoring"}:

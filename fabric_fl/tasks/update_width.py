@@ -31,14 +31,18 @@ def default_width(spec: Mapping[str, Any], initial: bytes) -> dict[str, int]:
     return {}
 
 
-def inherited_width(earlier: Mapping[str, Any], *, is_masked: bool) -> dict[str, int]:
+def inherited_width(earlier: Mapping[str, Any], *, is_masked: bool, server: object = None) -> dict[str, int]:
     """Return the field `bits` for a task that continues or copies another, whose record is `earlier`.
 
     Fewer bits become those that suit the new task's masking. But 8 lose more than 16, so a default never leads to them.
+    Bits that may be a default pass on only if the default would allow them, given the new task's named `server`.
     """
     is_large, masking = earlier["model"]["size"] > 4 * LARGE_MODEL, earlier.get("masking") or {}
     if earlier.get("bits") is None:
         return {"bits": FULL_BITS} if is_large and masking else {}
-    if is_large and "fallback" in masking and not is_masked:
+    step = earlier["server"]["step"]
+    new_step = server.get("step", step) if isinstance(server, dict) else step
+    is_newly_adaptive = step in _LINEAR_STEPS and new_step not in _LINEAR_STEPS
+    if is_large and "fallback" in masking and (is_newly_adaptive or not is_masked):
         return {}
     return {"bits": narrow_bits(is_masked=is_masked)}

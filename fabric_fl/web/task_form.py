@@ -189,7 +189,7 @@ def draft_from_form(
     wish: Wish = "if possible" if values.get("updates") == MASKED else "never"
     if like:
         spec.pop("bits", None)
-        spec |= inherited_width(like, is_masked="masking" in spec)
+        spec |= inherited_width(like, is_masked="masking" in spec, server=spec.get("server"))
     guard = _GUARD_CHOICES.get(values.get("guard", ""))
     if like:
         kind = like["model"]["kind"]

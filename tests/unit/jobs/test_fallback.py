@@ -182,6 +182,7 @@ def test_only_a_large_masked_model_has_16_bits_by_default_and_continuing_keeps_t
             jobs.create("adaptive", large(4), server={"step": "fedadam"}),
             jobs.create("after-full", {"from": "full"}),
             jobs.create("plain-after-usual", {"from": "usual"}, masking=False),
+            jobs.create("adaptive-after-usual", {"from": "usual"}, server={"step": "fedadam"}),
         ]
 
         assert (usual.bits, usual.has_fallback, jobs.create("after-usual", {"from": "usual"}).bits) == (16, True, 16)

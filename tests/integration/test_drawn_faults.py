@@ -79,7 +79,8 @@ def newest_by_kind(files):
         is_blob = re.fullmatch("[0-9a-f]{64}", path.name)
         return f"store/{facts_of(files[path])['kind']}" if is_blob else re.sub(r"[0-9a-f]{8,}|\d+", "N", str(path))
 
-    return {kind(path): path for path, content in files.items() if content}
+    # Only a long wait is stored, so another run of the same task may lack that file.
+    return {kind(path): path for path, content in files.items() if content and not path.name.startswith("waits-")}
 
 
 def flipped(content, rng):

@@ -495,7 +495,7 @@ def hand_over_any_file(context, number, _digest):
         ("workflow.forget_ended_keys", delete_all_keys, RESTART, {"task": {"masking": True}}, "no progress"),
         ("roles.settler.SettlerRole._unrevealed_scores", lambda *_: None, RESTART, {}, "healthy scores do not count"),
         (
-            "patience.Patience._has_run_out",
+            "waiting.patience.Patience._has_run_out",
             lambda *_: True,
             RESTART,
             {"training_s": 40},
@@ -509,7 +509,7 @@ def hand_over_any_file(context, number, _digest):
             "epsilon is too low",
         ),
         (
-            "stored_waits.StoredWaits.save",
+            "waiting.stored_waits.StoredWaits.save",
             lambda *_: None,
             ("Org3/1/trained/1", "switched off", inf),
             {"minority": ["Org3"], "lifetime_s": 150},

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Collection
+from contextlib import AbstractContextManager
 from functools import partial
 from typing import NamedTuple
 
@@ -30,12 +31,18 @@ def pause_s(since: float) -> float:
 
 
 class Parts(NamedTuple):
-    """What a holder works with in one round. `sketch_own` reads its update, and returns the sketch of its integers."""
+    """What a holder works with in one round.
+
+    Attributes:
+        sketch_own: Reads its update, and returns the sketch of its integers.
+        turn: Entered while it writes or reads messages, and never while it waits or reads an update.
+    """
 
     holder: Holder
     stores: RoundStores
     sketcher: Sketcher
     sketch_own: Callable[[], npt.NDArray[np.int64]]
+    turn: AbstractContextManager[object]
 
 
 class Answering:
@@ -83,7 +90,7 @@ class Answering:
         while not self._ended.is_set():
             if self._attempt(self._share_and_receive, self.parts.holder.round.validators):
                 for prober in sorted(set(self.probers) - self._done):
-                    if not self._ended.is_set() and self._attempt(partial(self.parts.holder.answer, prober), [prober]):
+                    if not self._ended.is_set() and self._attempt(partial(self._answer, prober), [prober]):
                         self._done.add(prober)
                         self._active_at = scheduler.monotonic()
             is_idle = self._has_shared and self._done.issuperset(self.probers)
@@ -93,14 +100,21 @@ class Answering:
     def _share_and_receive(self) -> None:
         holder = self.parts.holder
         if not self._has_shared and not holder.has_shared(SKETCH):
-            holder.share(SKETCH, to_field(self.own_sketch())[None])
+            sketch = to_field(self.own_sketch())[None]
+            with self.parts.turn:
+                holder.share(SKETCH, sketch)
         self._has_shared = True
         try:
-            holder.receive_sketches()
+            with self.parts.turn:
+                holder.receive_sketches()
         except UnscoredError as error:
             self.missing_sketch = error.member
             raise
         self.missing_sketch = None
+
+    def _answer(self, prober: str) -> None:
+        with self.parts.turn:
+            self.parts.holder.answer(prober)
 
     def _attempt(self, step: Callable[[], None], concerned: Collection[str]) -> bool:
         """Return whether a step has succeeded. If it never can, give up the probers that it concerns."""

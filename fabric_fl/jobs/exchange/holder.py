@@ -143,7 +143,7 @@ class HolderRole:
         )
         mask = masked.pair_mask(masking, round_.number, opened)
         sketch_own = partial(self._sketch_own, round_.number, reveals[context.msp_id], sketcher, integers, mask)
-        return Parts(holder, stores, sketcher, sketch_own)
+        return Parts(holder, stores, sketcher, sketch_own, context.organisation.exchanging)
 
     def _sketch_own(
         self, number: int, sent: Revealed, sketcher: Sketcher, integers: GroupIntegers, mask: PairMask
@@ -165,7 +165,8 @@ class HolderRole:
             if answering is not None:
                 answering.end()
                 answering.thread.join()
-            delete_messages(number, self._context.store, self.journal)
+            with self._context.organisation.exchanging:
+                delete_messages(number, self._context.store, self.journal)
 
         self._threads = [thread for thread in self._threads if thread.is_alive()]
         self._threads.append(scheduler.start_thread(finish, "score-exchange-end"))

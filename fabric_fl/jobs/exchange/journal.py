@@ -70,8 +70,8 @@ class ExchangeJournal:
     def note_sent(self, number: int, name: str) -> None:
         """Note the name of a blob or a note that is about to be written to the store."""
         make_folder(self._folder)
-        with (self._folder / f"{number}.sent").open("a") as file:
-            file.write(f"\n{name}")
+        with (self._folder / f"{number}.sent").open("ab", buffering=0) as file:
+            file.write(f"\n{name}".encode())
 
     def sent(self, number: int) -> list[str]:
         """Return the names that `note_sent` has noted in a round."""

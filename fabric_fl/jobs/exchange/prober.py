@@ -14,14 +14,14 @@ from fabric_fl.aggregation import ModelBlob, RoundInputs, Tensors
 from fabric_fl.aggregation.unscored import MISSING, NO_PROBE, UnscoredError
 from fabric_fl.blobs.progress import SLOWEST_BYTES_PER_S
 from fabric_fl.jobs.context import JobContext
-from fabric_fl.jobs.exchange.answering import Answering, pause_s
+from fabric_fl.jobs.exchange.answering import Answering, Parts, pause_s
 from fabric_fl.jobs.exchange.holder import HolderRole
 from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.notices import Notice, WarningError
 from fabric_fl.scoring.exchange.field import Elements, reduced
 from fabric_fl.scoring.exchange.integers import GroupIntegers
 from fabric_fl.scoring.exchange.probes import Probes, Sums, gradient_from_update, limited_scores
-from fabric_fl.scoring.exchange.protocol import PROBE, Holder
+from fabric_fl.scoring.exchange.protocol import PROBE
 from fabric_fl.scoring.exchange.sketch import Sketcher
 from fabric_fl.scoring.gains import Gradient, Loss
 from fabric_fl.scoring.updates import Float64, Held, Row, flat_weights
@@ -98,7 +98,8 @@ class Prober:
             probes = make(answering)
             journal.record_probes(round_.number, probes)
         if not has_shared:
-            holder.share(PROBE, probes.hidden())
+            with answering.parts.turn:
+                holder.share(PROBE, probes.hidden())
         answering.wake()
         return probes
 
@@ -158,7 +159,7 @@ class Prober:
         """Return the sum of all answers. They are read in a thread, so that a store that hangs prolongs no wait."""
         context, began = self._context, scheduler.monotonic()
         seconds = min(_WAIT_S + answering.parts.stores.written / SLOWEST_BYTES_PER_S, context.task.patience_s / 2)
-        reading = _Answers(answering.parts.holder)
+        reading = _Answers(answering.parts)
         try:
             while not reading.ended.wait(min(_STOP_CHECK_S, seconds)):
                 raise_if_interrupted()
@@ -187,20 +188,21 @@ class Prober:
 class _Answers:
     """A thread that adds up the answers to one prober, until it has all, finds one unreadable, or is `ended`."""
 
-    def __init__(self, holder: Holder) -> None:
+    def __init__(self, parts: Parts) -> None:
         self.total: Elements | None = None
         self.error: UnscoredError | None = None
-        self.awaited = holder.round.holders[0]
+        self.awaited = parts.holder.round.holders[0]
         self.ended: threading.Event = scheduler.event()
-        scheduler.start_thread(partial(self._read, holder), "score-answers")
+        scheduler.start_thread(partial(self._read, parts), "score-answers")
 
-    def _read(self, holder: Holder) -> None:
+    def _read(self, parts: Parts) -> None:
         total, began = np.zeros((), np.uint64), scheduler.monotonic()
-        unread = list(holder.round.holders)
+        unread = list(parts.holder.round.holders)
         while unread and not self.ended.is_set():
             self.awaited = unread[0]
             try:
-                total = reduced(total + holder.answer_from(self.awaited))
+                with parts.turn:
+                    total = reduced(total + parts.holder.answer_from(self.awaited))
             except UnscoredError as error:
                 if error.reason != MISSING:
                     self.error = error

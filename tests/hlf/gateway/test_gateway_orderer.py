@@ -19,7 +19,7 @@ class Orderer(ab_pb2_grpc.AtomicBroadcastServicer):
     """Delivers single blocks, and counts them. Without a leader, it sends only a status."""
 
     def __init__(self, name):
-        self.height, self.has_leader, self.sent = 5, True, 0
+        self.height, self.has_leader, self.sent, self.asked = 5, True, 0, 0
         self._changed = threading.Condition()
         self.server = grpc.server(ThreadPoolExecutor(4))
         ab_pb2_grpc.add_AtomicBroadcastServicer_to_server(self, self.server)
@@ -36,6 +36,7 @@ class Orderer(ab_pb2_grpc.AtomicBroadcastServicer):
         number = start.specified.number if start.HasField("specified") else self.height - 1
         context.add_callback(self.change)
         with self._changed:
+            self.asked += 1
             self._changed.wait_for(lambda: number < self.height or not self.has_leader or not context.is_active())
         if self.has_leader and number < self.height:
             self.sent += 1
@@ -80,6 +81,9 @@ def test_one_new_block_has_all_orderers_asked_for_as_long_as_they_differ(orderer
 @pytest.mark.parametrize("fault", [lambda each: each.change(has_leader=False), lambda each: each.server.stop(None)])
 def test_an_orderer_that_fails_has_no_height(orderers, heights, fault):
     heights()
+    wait_for(
+        lambda: orderers[1].asked == 2
+    )  # A server that stops can leave a request unanswered that is just arriving.
     fault(orderers[1])
 
     wait_for(lambda: heights() == {"a": 5, "c": 5})

@@ -137,7 +137,7 @@ class Prober:
                 mean = np.mean([self._step(round_, row) / _weight(row) * sums[_members(row)] for row in rows], axis=0)
                 fall = self._loss(moved(0)) - self._loss(moved(1))
                 gradient = gradient_from_update(own.astype(np.float64), mean, fall)
-            if not math.isfinite(np.square([gradient, known[0]]).sum()):
+            if not math.isfinite(np.square(np.stack([gradient, known[0]])).sum()):
                 raise UnscoredError(NO_PROBE, context.msp_id)
         return Probes.of(gradient, known, [own, *sums.values()])
 

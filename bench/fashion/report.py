@@ -16,9 +16,10 @@ FILE = WHOLE_JOBS
 _CONVERGENCE = "convergence.png"
 
 _HEADLINE = """\
-Only fabric-fl verifies each round and scores its members, and we tuned it on these benchmarks. The jobs have ten
-organisations, or five if deployed. On slow lines, the model has 10 MB, and the times leave out training.
-[Measured](docs/measurements/measured.md) has the methods."""
+Only fabric-fl verifies each round, and we tuned it on these benchmarks. The jobs have ten organisations, and their
+plain tasks are scored, too. On slow lines, the model has 10 MB, the times leave out training, and plain tasks have no
+scores. [Measured](docs/measurements/measured.md) has the methods.
+[The deployed job](bench/results.md#deployments) has five organisations, and was measured with an earlier version."""
 _DEPLOYMENTS = """\
 ## Deployments
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 import threading
 from collections.abc import Callable, Collection
-from contextlib import AbstractContextManager
 from functools import partial
 from typing import NamedTuple
 
@@ -14,6 +13,7 @@ import numpy.typing as npt
 
 from fabric_fl.aggregation.unscored import MISSING, UnscoredError
 from fabric_fl.jobs.exchange.stores import RoundStores
+from fabric_fl.jobs.exchange.turns import in_turn
 from fabric_fl.scoring.exchange.field import to_field
 from fabric_fl.scoring.exchange.protocol import SKETCH, Holder
 from fabric_fl.scoring.exchange.sketch import Sketcher
@@ -35,14 +35,14 @@ class Parts(NamedTuple):
 
     Attributes:
         sketch_own: Reads its update, and returns the sketch of its integers.
-        turn: Entered while it writes or reads messages, and never while it waits or reads an update.
+        lock: That by which the jobs of a local network take turns at writing and reading messages.
     """
 
     holder: Holder
     stores: RoundStores
     sketcher: Sketcher
     sketch_own: Callable[[], npt.NDArray[np.int64]]
-    turn: AbstractContextManager[object]
+    lock: threading.Lock | None
 
 
 class Answering:
@@ -101,11 +101,11 @@ class Answering:
         holder = self.parts.holder
         if not self._has_shared and not holder.has_shared(SKETCH):
             sketch = to_field(self.own_sketch())[None]
-            with self.parts.turn:
+            with in_turn(self.parts.lock):
                 holder.share(SKETCH, sketch)
         self._has_shared = True
         try:
-            with self.parts.turn:
+            with in_turn(self.parts.lock):
                 holder.receive_sketches()
         except UnscoredError as error:
             self.missing_sketch = error.member
@@ -113,7 +113,7 @@ class Answering:
         self.missing_sketch = None
 
     def _answer(self, prober: str) -> None:
-        with self.parts.turn:
+        with in_turn(self.parts.lock):
             self.parts.holder.answer(prober)
 
     def _attempt(self, step: Callable[[], None], concerned: Collection[str]) -> bool:

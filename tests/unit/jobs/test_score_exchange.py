@@ -90,6 +90,16 @@ def replacing(monkeypatch, method, name, replacement):
     monkeypatch.setattr(Holder, method, patched)
 
 
+def test_a_job_that_never_ends_its_turn_costs_no_scores(jobs):
+    with (lock := threading.Lock()):
+        for me in jobs.members.values():
+            me._member.exchanging = lock
+
+        scores = scores_of(jobs, rounds=1)
+
+    assert [score.training > 0 for score in scores.values()] == [True, True, True, False]
+
+
 @pytest.mark.parametrize(
     ("factor", "fields"), [(1, {}), (1, {"bits": 16}), (50_000, {})], ids=["usual", "16 bits", "prices"]
 )

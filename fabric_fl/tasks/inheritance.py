@@ -31,9 +31,10 @@ def inheritable_fields(earlier: Task) -> dict[str, Any]:
 
 
 def has_usual_groups(task: Task) -> bool:
-    """Return whether a task has several groups that a default may have given it, so that they are no sign of a choice.
+    """Return whether a task's masking groups may come from the default, and not from its creator.
 
-    Such groups are not small, and the task's rule does not compare them.
+    The ledger does not record that. So several groups count as a default if each has at least the default size, and
+    the task's aggregation rule does not compare them.
     """
     groups = task.groups
     return len(groups) > 1 and min(map(len, groups)) >= DEFAULT_GROUP_SIZE and task.aggregation.groups == 1

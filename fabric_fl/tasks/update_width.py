@@ -35,7 +35,8 @@ def inherited_width(earlier: Mapping[str, Any], *, is_masked: bool, server: obje
     """Return the field `bits` for a task that continues or copies another, whose record is `earlier`.
 
     Fewer bits become those that suit the new task's masking. But 8 lose more than 16, so a default never leads to them.
-    Bits that may be a default pass on only if the default would allow them, given the new task's named `server`.
+    A large model's 16 bits may have been the default. So they are not inherited by a task that is plain, or whose
+    `server` changes to an adaptive step, because a new task of that kind gets 32.
     """
     is_large, masking = earlier["model"]["size"] > 4 * LARGE_MODEL, earlier.get("masking") or {}
     if earlier.get("bits") is None:

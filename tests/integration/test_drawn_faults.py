@@ -29,6 +29,7 @@ from fabric_fl.audit import replay_task
 from fabric_fl.blobs import BlobReader, BlobStore
 from fabric_fl.errors import FabricFLError
 from fabric_fl.jobs.privacy_budget import SpentFile
+from fabric_fl.jobs.waiting import stored_waits
 from fabric_fl.learning import describe_mlp
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
@@ -80,7 +81,7 @@ def newest_by_kind(files):
         return f"store/{facts_of(files[path])['kind']}" if is_blob else re.sub(r"[0-9a-f]{8,}|\d+", "N", str(path))
 
     # Only a long wait is stored, so another run of the same task may lack that file.
-    return {kind(path): path for path, content in files.items() if content and not path.name.startswith("waits-")}
+    return {kind(path): path for path, content in files.items() if content and not path.match(stored_waits.PATTERN)}
 
 
 def flipped(content, rng):

@@ -12,8 +12,8 @@ import numpy as np
 import numpy.typing as npt
 
 from fabric_fl.aggregation.unscored import MISSING, UnscoredError
+from fabric_fl.jobs.exchange.shared_lock import one_at_a_time
 from fabric_fl.jobs.exchange.stores import RoundStores
-from fabric_fl.jobs.exchange.turns import in_turn
 from fabric_fl.scoring.exchange.field import to_field
 from fabric_fl.scoring.exchange.protocol import SKETCH, Holder
 from fabric_fl.scoring.exchange.sketch import Sketcher
@@ -35,7 +35,7 @@ class Parts(NamedTuple):
 
     Attributes:
         sketch_own: Reads its update, and returns the sketch of its integers.
-        lock: That by which the jobs of a local network take turns at writing and reading messages.
+        lock: Shared by the jobs of a local network, so that one at a time writes or reads messages; else None.
     """
 
     holder: Holder
@@ -101,11 +101,11 @@ class Answering:
         holder = self.parts.holder
         if not self._has_shared and not holder.has_shared(SKETCH):
             sketch = to_field(self.own_sketch())[None]
-            with in_turn(self.parts.lock):
+            with one_at_a_time(self.parts.lock):
                 holder.share(SKETCH, sketch)
         self._has_shared = True
         try:
-            with in_turn(self.parts.lock):
+            with one_at_a_time(self.parts.lock):
                 holder.receive_sketches()
         except UnscoredError as error:
             self.missing_sketch = error.member
@@ -113,7 +113,7 @@ class Answering:
         self.missing_sketch = None
 
     def _answer(self, prober: str) -> None:
-        with in_turn(self.parts.lock):
+        with one_at_a_time(self.parts.lock):
             self.parts.holder.answer(prober)
 
     def _attempt(self, step: Callable[[], None], concerned: Collection[str]) -> bool:

@@ -18,8 +18,8 @@ from fabric_fl.aggregation.wide import WideTensors
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.exchange.answering import Answering, Parts
 from fabric_fl.jobs.exchange.journal import ExchangeJournal
+from fabric_fl.jobs.exchange.shared_lock import one_at_a_time
 from fabric_fl.jobs.exchange.stores import RoundStores, delete_messages
-from fabric_fl.jobs.exchange.turns import in_turn
 from fabric_fl.jobs.roles.masked_trainer import MaskedRole
 from fabric_fl.ledger.status import Revealed, TaskStatus, reveals_of
 from fabric_fl.notices import WarningError
@@ -166,7 +166,7 @@ class HolderRole:
             if answering is not None:
                 answering.end()
                 answering.thread.join()
-            with in_turn(self._context.organisation.exchanging):
+            with one_at_a_time(self._context.organisation.exchanging):
                 delete_messages(number, self._context.store, self.journal)
 
         self._threads = [thread for thread in self._threads if thread.is_alive()]

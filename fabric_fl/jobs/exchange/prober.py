@@ -16,7 +16,7 @@ from fabric_fl.blobs.progress import SLOWEST_BYTES_PER_S
 from fabric_fl.jobs.context import JobContext
 from fabric_fl.jobs.exchange.answering import Answering, Parts, pause_s
 from fabric_fl.jobs.exchange.holder import HolderRole
-from fabric_fl.jobs.exchange.turns import in_turn
+from fabric_fl.jobs.exchange.shared_lock import one_at_a_time
 from fabric_fl.learning.interruption import raise_if_interrupted
 from fabric_fl.notices import Notice, WarningError
 from fabric_fl.scoring.exchange.field import Elements, reduced
@@ -99,7 +99,7 @@ class Prober:
             probes = make(answering)
             journal.record_probes(round_.number, probes)
         if not has_shared:
-            with in_turn(answering.parts.lock):
+            with one_at_a_time(answering.parts.lock):
                 holder.share(PROBE, probes.hidden())
         answering.wake()
         return probes
@@ -202,7 +202,7 @@ class _Answers:
         while unread and not self.ended.is_set():
             self.awaited = unread[0]
             try:
-                with in_turn(parts.lock):
+                with one_at_a_time(parts.lock):
                     total = reduced(total + parts.holder.answer_from(self.awaited))
             except UnscoredError as error:
                 if error.reason != MISSING:

@@ -81,9 +81,8 @@ def test_one_new_block_has_all_orderers_asked_for_as_long_as_they_differ(orderer
 @pytest.mark.parametrize("fault", [lambda each: each.change(has_leader=False), lambda each: each.server.stop(None)])
 def test_an_orderer_that_fails_has_no_height(orderers, heights, fault):
     heights()
-    wait_for(
-        lambda: orderers[1].asked == 2
-    )  # A server that stops can leave a request unanswered that is just arriving.
+    # If the server stopped while the request for the next block was arriving, it might never answer that request.
+    wait_for(lambda: orderers[1].asked == 2)
     fault(orderers[1])
 
     wait_for(lambda: heights() == {"a": 5, "c": 5})

@@ -13,10 +13,10 @@ _LONGEST_WAIT_S = 0.1
 
 
 @contextmanager
-def in_turn(lock: threading.Lock | None) -> Iterator[None]:
-    """Hold the jobs' common lock, if there is one and it is free soon.
+def one_at_a_time(lock: threading.Lock | None) -> Iterator[None]:
+    """Hold the lock during the `with` block. If there is none, or it stays taken for 0.1 s, go on without it.
 
-    A turn only saves time. So a slow disk or store, or a `fit` that keeps the interpreter busy, holds up no other job.
+    The lock only saves time, and protects no data. A slow disk or store in one job must not make the others wait.
     """
     if lock is None or not lock.acquire(timeout=_LONGEST_WAIT_S):
         yield
